@@ -1,4 +1,4 @@
-//! The sockets of a worker's loop: registers them, reads and writes them when they are ready, and removes them.
+//! Socket handling in a worker's event loop: registers, reads, writes and removes client connections.
 
 use std::sync::atomic::Ordering;
 
@@ -29,7 +29,7 @@ impl WorkerThread {
         let id = self.core.connect(client_info, now);
         let interest = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = self.inbox.poll.registry().register(&mut stream, Token(id.0 as usize), interest) {
-            tracing::warn!(%error, "cannot watch a socket");
+            tracing::warn!(%error, "cannot register a client socket with epoll; closing the connection");
             self.core.forget(id);
             self.inbox.stats.connection_gauge(framing).fetch_sub(1, Ordering::Relaxed);
             return;
@@ -49,7 +49,8 @@ impl WorkerThread {
         }
     }
 
-    /// Counts the clients of gateways for their own addresses.
+    /// Applies the per-address connection limit to clients whose real address a gateway has reported. Rejects
+    /// the clients that exceed the limit.
     pub(super) fn count_named_clients(&mut self, now: Now) {
         for (id, address) in self.core.take_named_clients() {
             let Some(socket) = self.socket(id) else { continue };
@@ -87,7 +88,8 @@ impl WorkerThread {
         }
     }
 
-    /// Reads a connection now, or with the other newcomers.
+    /// Reads from a connection immediately. If the client is still registering, queues the read at a lower
+    /// priority instead.
     pub(super) fn read_in_turn(&mut self, id: ConnectionId, now: Now) {
         if self.socket(id).is_some() && self.core.is_registering(id) {
             self.newcomers.is_readable(id);
@@ -102,7 +104,8 @@ impl WorkerThread {
         if socket.has_ended && socket.closing.is_none() {
             return;
         }
-        let (was_closing, was_open) = (socket.closing.is_some(), socket.is_open());
+        let was_closing = socket.closing.is_some();
+        let was_open = socket.is_open();
         if !was_closing && (stalled || !self.core.wants_input(id)) {
             socket.unread = true;
             if stalled {
@@ -111,36 +114,36 @@ impl WorkerThread {
             return;
         }
         socket.unread = false;
-        let leaves_at_once = socket.hung_up && self.core.is_registering(id);
-        let mut ends_here = false;
+        let left_while_registering = socket.hung_up && self.core.is_registering(id);
+        let mut read_eof_now = false;
         match socket.read(id, &mut self.core, &mut self.buffers, now) {
-            // The end of the stream follows the last bytes, and the kernel does not announce it
-            // separately. A newcomer that has gone gets no session, so its end is read before anything is
-            // requested for it.
-            ReadResult::Drained if socket.hung_up && leaves_at_once => ends_here = true,
+            // EOF follows the last bytes without a separate epoll event. A client that left while registering
+            // must not get a session, so read its EOF before submitting any of its requests.
+            ReadResult::Drained if socket.hung_up && left_while_registering => read_eof_now = true,
             ReadResult::Drained if socket.hung_up => self.ready_to_read.push(id),
             ReadResult::Drained => {}
             ReadResult::More => self.ready_to_read.push(id),
             ReadResult::Gone(reason) => return self.on_disconnect(id, reason, now),
         }
-        let ends = !was_closing && socket.closing.is_some();
-        if ends {
+        let started_closing = !was_closing && socket.closing.is_some();
+        if started_closing {
             self.closing.push(id);
         }
         // Output produced during the handshake could not be written until now.
-        if ends || socket.wants_write() || (!was_open && socket.is_open()) {
+        let finished_handshake = !was_open && socket.is_open();
+        if started_closing || socket.wants_write() || finished_handshake {
             self.ready_to_write.push(id);
         }
-        if ends_here {
+        if read_eof_now {
             self.read(id, now);
         }
     }
 
-    /// Handles a connection that the client closed or that broke.
+    /// Handles a connection that was closed by the client or failed.
     fn on_disconnect(&mut self, id: ConnectionId, reason: &str, now: Now) {
         let is_done = self.core.disconnect(id, reason, now);
         let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::as_mut) else { return };
-        // A client that has closed only its own direction still reads the replies.
+        // A client that has half-closed the connection can still read the replies.
         if is_done && socket.write(id, &mut self.core, now) != WriteResult::Blocked {
             return self.remove(id);
         }
@@ -158,7 +161,7 @@ impl WorkerThread {
         }
     }
 
-    /// Writes to every connection with pending output, then closes those that are to end.
+    /// Starts closing the connections that the session layer has terminated, and writes all pending output.
     pub(super) fn write_all(&mut self, now: Now) {
         self.find_unread();
         for id in self.core.take_resumed_reading() {
@@ -183,7 +186,8 @@ impl WorkerThread {
         }
     }
 
-    /// In a crowd, clients may leave while their sessions are being opened.
+    /// Notifies the session layer of clients that disconnected while their session was being opened. This can
+    /// happen during a connection surge.
     fn find_unread(&mut self) {
         let opened = self.core.take_opened();
         let open = |id: &ConnectionId| Some((*id, self.sockets.get(id.0 as usize)?.as_ref()?));
@@ -209,7 +213,7 @@ impl WorkerThread {
         if socket.closing.is_some() {
             self.remove(id);
         } else if !socket.hung_up {
-            // The kernel may still have lines of the client: only a read ends the connection.
+            // The kernel may still hold unread lines from the client, so only a read closes the connection.
             self.on_hang_up(id);
             self.ready_to_read.push(id);
         }

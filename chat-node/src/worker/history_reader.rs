@@ -1,4 +1,4 @@
-//! The threads that read and search history on the disk or store, so that no worker waits for either.
+//! Thread pools that read and search stored history, so that workers never block on the disk or the store.
 
 use std::{
     io,
@@ -13,24 +13,27 @@ use chat_state::channels::history::{Matches, Search};
 
 use crate::worker::{password_hasher::ReplyTo, pool::WorkerCommand};
 
-/// They mostly wait.
+/// Number of threads that read history. The threads mostly wait for I/O.
 const THREADS: usize = 4;
-/// A job starts no read after this time: the other lines for its client wait behind it.
+/// Time after queueing beyond which a job starts no new reads. The client's other replies are blocked until
+/// the job finishes.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// Searches have threads of their own, so that no page waits for one.
+/// Number of threads that run searches. They are separate from the reader threads, so that a search never
+/// delays a history query.
 const SEARCH_THREADS: usize = 2;
-/// They get a core only as far as the workers leave it.
+/// The nice value of the search threads, which gives them a lower CPU priority than the workers.
 const SEARCH_NICENESS: i32 = 10;
-/// A search that has a result ends after this time. Its client can ask for more.
+/// Time after which a search stops if it has at least one result. The client can then request more results.
 const FIRST_RESULTS: Duration = Duration::from_millis(150);
 
 const TOO_SLOW: &str = "The search took too long: add a word or a conversation, or try again later";
 const UNAVAILABLE: &str = "Older messages cannot be read at the moment, please try again";
 const DAMAGED: &str = "A part of these messages is damaged; the log of the server says which";
 
-/// Clones are handles to the same threads, which end with the last of them. The queues need no bound: a connection
-/// has one job in each at most.
+/// A handle to the threads that read and search history. The threads stop when the last clone is dropped.
+///
+/// The queues can be unbounded because a connection has at most one job in each queue.
 #[derive(Clone)]
 pub(crate) struct HistoryReader {
     pages: Queue<HistoryJob>,
@@ -55,7 +58,7 @@ impl HistoryReader {
     }
 
     pub(crate) fn read(&self, job: HistoryJob, reply_to: &ReplyTo) {
-        // The threads only end after the last handle.
+        // Sending cannot fail, because the threads run until the last handle is dropped.
         let _ = self.pages.send((job, Instant::now(), reply_to.clone()));
     }
 
@@ -64,7 +67,8 @@ impl HistoryReader {
     }
 }
 
-/// Starts threads with this name, number and niceness. `run` is told when its job was queued.
+/// Starts a thread pool and returns its job queue. `run` executes one job, and receives the time at which the
+/// job was queued.
 fn spawn<Job: Send + 'static>(
     (name, threads, niceness): (&str, usize, i32),
     store: &Arc<SegmentStore>,
@@ -76,10 +80,10 @@ fn spawn<Job: Send + 'static>(
         let (jobs, store) = (Arc::clone(&jobs), Arc::clone(store));
         let next = move || jobs.lock().unwrap_or_else(PoisonError::into_inner).recv();
         thread::Builder::new().name(name.into()).spawn(move || {
-            // On Linux this concerns one thread. A sandbox may refuse it, which changes no result.
+            // On Linux, this affects only the calling thread. A sandbox may deny the call, which is harmless.
             let _ = rustix::process::nice(niceness);
             while let Ok((job, queued, reply_to)) = next() {
-                // A worker that has ended needs no result.
+                // Sending only fails if the worker has stopped and no longer needs the result.
                 let _ = reply_to.commands.send(run(&store, job, queued));
                 reply_to.worker_waker.notify();
             }
@@ -89,13 +93,16 @@ fn spawn<Job: Send + 'static>(
 }
 
 fn search(store: &SegmentStore, search: &Search, queued: Instant) -> Result<Matches, &'static str> {
-    let (began, is_over) = (Instant::now(), || queued.elapsed() >= DEADLINE);
-    if is_over() {
+    let started_at = Instant::now();
+    let has_timed_out = || queued.elapsed() >= DEADLINE;
+    if has_timed_out() {
         return Err(TOO_SLOW);
     }
-    let is_late = |has_result| is_over() || (has_result && began.elapsed() >= FIRST_RESULTS);
-    let matches = store.search(search, is_late, side_by_side).map_err(|error| text_for_clients(&error))?;
-    // A client that does not know how to go on would take an empty answer for the end.
+    let should_stop = |has_result| has_timed_out() || (has_result && started_at.elapsed() >= FIRST_RESULTS);
+    let matches =
+        store.search(search, should_stop, side_by_side).map_err(|error| text_for_clients(&error))?;
+    // A client that does not support continuing a search would mistake an empty page for the end of the
+    // results.
     if matches.records.is_empty() && matches.next_ms.is_some() { Err(TOO_SLOW) } else { Ok(matches) }
 }
 
@@ -103,7 +110,8 @@ fn side_by_side(reads: &[&(dyn Fn() + Sync)]) {
     let Some((own, others)) = reads.split_first() else { return };
     thread::scope(|scope| {
         for read in others {
-            // The new thread has the niceness of this one. A limit on threads only makes the search slower.
+            // The new thread inherits this thread's nice value. If it cannot be spawned, the read runs here
+            // instead.
             if thread::Builder::new().spawn_scoped(scope, read).is_err() {
                 read();
             }
@@ -112,7 +120,8 @@ fn side_by_side(reads: &[&(dyn Fn() + Sync)]) {
     });
 }
 
-/// The error itself names files and addresses.
+/// Logs `error` and returns a generic message for clients. The error itself would reveal file names and
+/// addresses.
 fn text_for_clients(error: &HistoryError) -> &'static str {
     tracing::debug!(%error, "cannot read history");
     if matches!(error, HistoryError::Chunk { .. }) { DAMAGED } else { UNAVAILABLE }

@@ -23,23 +23,25 @@ const TICK_MS: u64 = 1_000;
 pub(crate) struct JobRunner {
     background_jobs: BackgroundJobs,
     log: Arc<dyn Log>,
-    /// The incarnation that was announced to the log.
+    /// The incarnation (the ID of this run of the process) that was last passed to the log.
     announced_incarnation: Option<Incarnation>,
     on_initialized: Option<Box<dyn FnOnce() + Send>>,
     publish: Box<dyn FnMut(StateSummary) + Send>,
     managed_accounts: mpsc::Receiver<Reading>,
-    /// The last reading of the managed accounts.
+    /// The latest result of loading the managed accounts, or `None` before the first result arrives.
     reading: Option<Reading>,
     warnings: Arc<Warnings>,
     requests: Vec<(ShardId, Request)>,
     next_tick_ms: u64,
-    /// A jump of the log's time was reported, and may still be the error of a clock.
+    /// Whether a warning has been logged for the current suspicious forward jump of the log's clock.
     reported_jump: bool,
 }
 
 impl JobRunner {
-    /// `on_initialized` is called once, when the node is registered and its settings are in effect.
-    /// `publish` is called regularly with a summary of the state.
+    /// Creates a job runner.
+    ///
+    /// `on_initialized` is called once, when the node is registered and its settings are in effect. `publish`
+    /// is called periodically with a summary of the state.
     pub(crate) fn new(
         background_jobs: BackgroundJobs,
         log: Arc<dyn Log>,
@@ -68,11 +70,12 @@ impl JobRunner {
         self.next_tick_ms = 0;
     }
 
+    /// Schedules a snapshot of each shard, even if the shard has no new entries.
     pub(crate) fn want_sweeps(&mut self, shards: impl IntoIterator<Item = ShardId>) {
         self.background_jobs.want_sweeps(shards);
     }
 
-    /// Called after entries were applied.
+    /// Runs the background jobs that react to state changes. Call this after applying log entries.
     pub(crate) fn run(&mut self, worker: &Worker, now: Now) {
         if let Some(incarnation) = worker.incarnation()
             && self.announced_incarnation != Some(incarnation)
@@ -81,7 +84,8 @@ impl JobRunner {
             self.announced_incarnation = Some(incarnation);
         }
         self.set_leadership();
-        // Until the node is initialized, clients wait for every job, including the periodic ones.
+        // Clients cannot connect until the node is initialized, so run the periodic jobs without waiting for
+        // a tick.
         let jobs = if self.on_initialized.is_some() {
             self.background_jobs.tick(worker, now)
         } else {
@@ -114,7 +118,7 @@ impl JobRunner {
             let jobs = self.background_jobs.tick(worker, now);
             self.requests.extend(jobs);
             self.report_jump(worker.directory().doubted_jump_ms());
-            // Until then the worker may be reading old entries.
+            // Before initialization, the worker may still be replaying old entries.
             if self.on_initialized.is_none() {
                 self.update_warnings(worker);
             }
@@ -130,7 +134,7 @@ impl JobRunner {
                 what = pending.describe(),
                 first_deadline = pending.next.first().map(|first| UnixMillis(first.due_ms).to_string()),
                 id = %pending.all,
-                "deletions wait for their grace period: undo the change to keep the data, or confirm them with this id"
+                "data will be deleted after a grace period: revert the settings change to keep the data, or confirm the deletions with this ID"
             );
         }
         let managed_accounts = self.reading.as_ref().and_then(|reading| reading.status(worker.directory()));
@@ -138,29 +142,29 @@ impl JobRunner {
     }
 
     fn report_jump(&mut self, jump_ms: u64) {
-        let is_doubted = jump_ms > 0;
-        if is_doubted && !self.reported_jump {
+        let is_suspicious = jump_ms > 0;
+        if is_suspicious && !self.reported_jump {
             tracing::warn!(
                 days = jump_ms / 86_400_000,
-                "the time of the room's log has jumped ahead. Either the room was off, or a clock is wrong: correct it \
-                 within a day. Until then no history expires by it"
+                "the time in the room's log has jumped ahead, because the room was stopped or a clock is wrong. \
+                 If a clock is wrong, correct it within a day. Until then, the jump does not expire any history"
             );
         }
-        self.reported_jump = is_doubted;
+        self.reported_jump = is_suspicious;
     }
 
     fn set_leadership(&mut self) {
         self.background_jobs.set_leadership(self.log.leadership());
     }
 
-    /// The log refused a request. Requests without a client come from background jobs.
+    /// Handles a request that the log rejected. Notifies the background jobs if the request was theirs.
     pub(crate) fn refused(&mut self, request: &Request) {
-        let opens = match &request.command {
+        let opens_session = match &request.command {
             Command::Directory(DirectoryCommand::Attach(_)) => true,
             Command::Directory(command) => command.opens().is_some(),
             Command::Common(_) | Command::Channel(_) => false,
         };
-        if request.origin.is_none() && !opens {
+        if request.origin.is_none() && !opens_session {
             self.background_jobs.refused();
         }
     }

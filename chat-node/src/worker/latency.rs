@@ -13,8 +13,9 @@ use chat_state::{
 
 use crate::worker::stats::DurationHistogram;
 
-/// Messages of one worker that are in flight. Each shard commits them in the order in which they
-/// were sent.
+/// Measures the commit latency of one worker's chat messages.
+///
+/// Relies on each shard committing the messages in the order in which they were sent.
 #[derive(Debug, Default)]
 pub(crate) struct Latency {
     in_flight: BTreeMap<ShardId, VecDeque<(Origin, Instant)>>,
@@ -22,31 +23,32 @@ pub(crate) struct Latency {
 }
 
 impl Latency {
-    /// A request is appended to the log; `read` is the time at which its line was read.
-    pub(crate) fn sent(&mut self, shard: ShardId, request: &Request, read: Instant) {
+    /// Starts timing `request` if it is a chat message. `received_at` is when the message was read from the
+    /// socket.
+    pub(crate) fn sent(&mut self, shard: ShardId, request: &Request, received_at: Instant) {
         if let (Some(origin), Command::Channel(ChannelCommand::Message { .. })) =
             (request.origin, &request.command)
         {
-            self.in_flight.entry(shard).or_default().push_back((origin, read));
+            self.in_flight.entry(shard).or_default().push_back((origin, received_at));
         }
     }
 
-    /// An entry was committed.
+    /// Records the latency of this worker's messages in a committed entry.
     pub(crate) fn committed(&mut self, shard: ShardId, entry: &Entry, now: Instant) {
         let Some(waiting) = self.in_flight.get_mut(&shard) else { return };
         for proposal in &entry.proposals {
-            let Some((origin, read)) = waiting.front() else { return };
+            let Some((origin, received_at)) = waiting.front() else { return };
             if proposal.origin == Some(*origin) {
-                self.durations.observe(now.saturating_duration_since(*read));
+                self.durations.observe(now.saturating_duration_since(*received_at));
                 waiting.pop_front();
             }
         }
     }
 
-    /// The log refused a request.
+    /// Stops timing a request that the log rejected.
     pub(crate) fn refused(&mut self, shard: ShardId, origin: Option<Origin>) {
         if let (Some(waiting), Some(origin)) = (self.in_flight.get_mut(&shard), origin) {
-            waiting.retain(|(waits, _)| *waits != origin);
+            waiting.retain(|(pending, _)| *pending != origin);
         }
     }
 }

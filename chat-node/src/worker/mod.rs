@@ -1,14 +1,16 @@
-//! A worker thread: a loop over its sockets and its subscription to the log, with the session layer
-//! in between.
+//! The worker thread: an event loop that connects client sockets, the session layer and the log.
 //!
-//! The loop uses epoll directly instead of tasks on a runtime. A message to a thousand clients then
-//! costs a thousand writes but no additional wake-ups, and a connection costs no more than the
-//! state of its socket. Everything that becomes ready together is read, appended to the log and
-//! written together.
+//! The loop uses epoll directly instead of tasks on an async runtime. A message to a thousand clients then
+//! costs a thousand writes but no additional wake-ups, and a connection costs no more than the state of its
+//! socket. Each iteration reads all ready sockets, appends their requests to the log in one batch, and writes
+//! all output.
 //!
-//! `pool.rs` assigns connections to workers. `connections.rs` reads and writes each `socket.rs`, over
-//! `transport.rs` (TLS) and `websocket.rs`. `stats.rs` has the counters and histograms. `password_hasher.rs`,
-//! `history_reader.rs` and `snapshots.rs` are threads for slow work. `tails.rs` frees the messages that are stored.
+//! - `pool.rs` assigns connections to workers.
+//! - `connections.rs` drives the sockets (`socket.rs`), which use `transport.rs` for TLS and `websocket.rs`
+//!   for framing.
+//! - `stats.rs` defines the counters and histograms.
+//! - `password_hasher.rs`, `history_reader.rs` and `snapshots.rs` run slow work on separate threads.
+//! - `tails.rs` drops messages from memory once they are stored.
 
 mod connections;
 pub(crate) mod history_reader;
@@ -57,25 +59,28 @@ use crate::{
     },
 };
 
-/// Reading the log costs CPU, but says nothing about the load: the node reports its CPU and delay only after
-/// this time, so that no autoscaler takes a start for a crowd.
+/// Time after startup before the node reports its CPU usage and event loop lag.
+///
+/// Replaying the log at startup uses CPU, which an autoscaler must not mistake for client load.
 const STARTED_AFTER_MS: u64 = 20_000;
 
 const WAKER_TOKEN: Token = Token(usize::MAX);
 const EVENTS_PER_TURN: usize = 1024;
-/// Maximum number of deliveries from the log in one turn, so that sockets get their share.
+/// Maximum number of log deliveries processed per event loop iteration, so that sockets are not starved.
 const DELIVERIES_PER_TURN: usize = 256;
-/// Time after which a turn takes no more deliveries.
+/// Time after which an event loop iteration stops processing log deliveries.
 const BUSY_TURN: Duration = Duration::from_millis(20);
-/// Time in each turn for clients that log in, and again for those that get what they have missed. It delays the
-/// people who chat.
+/// Time budget per event loop iteration for registering new clients. Replaying missed messages has a separate
+/// budget of the same size.
+///
+/// Both tasks add latency for clients that are already connected.
 const TIME_PER_TURN: Duration = Duration::from_millis(5);
 const TICK_MS: u64 = 100;
-/// Time until the next attempt while the log is overloaded.
+/// Delay before retrying an append that the log rejected as overloaded.
 const OVERLOAD_BACKOFF: Duration = Duration::from_millis(2);
 
-/// The worker's end of the channels through which other threads reach it. Created before the worker
-/// runs.
+/// The receiving side of a worker's command channel, with the worker's epoll instance. Created before the
+/// worker thread starts.
 pub(crate) struct WorkerInbox {
     poll: Poll,
     worker_waker: Arc<WorkerWaker>,
@@ -100,7 +105,7 @@ impl WorkerInbox {
     }
 }
 
-/// The place of a worker in its node.
+/// The dependencies and settings of a worker thread.
 pub(crate) struct WorkerSetup {
     pub(crate) log: Arc<dyn Log>,
     pub(crate) subscriber: Subscriber,
@@ -108,17 +113,18 @@ pub(crate) struct WorkerSetup {
     pub(crate) snapshot_queue: SnapshotQueue,
     pub(crate) history_reader: HistoryReader,
     pub(crate) tails: Tails,
-    /// Output that may wait for its clients while memory is low.
+    /// Maximum number of bytes of unsent client output while the node is under memory pressure. Above it, the
+    /// slowest clients are disconnected.
     pub(crate) scarce_output_bytes: usize,
-    /// The worker's number. It takes the snapshots of the shards for which `shard % workers` equals
-    /// it.
+    /// The worker's zero-based index. The worker takes the snapshots of each shard for which
+    /// `shard % worker_count == index`.
     pub(crate) number: u16,
     pub(crate) workers: u16,
-    /// Runs the node's background jobs; only the first worker has one.
+    /// Runs the node's background jobs. `None` for all workers except the first.
     pub(crate) job_runner: Option<JobRunner>,
     pub(crate) password_hasher: PasswordHasher,
     pub(crate) token_verifier: TokenVerifier,
-    /// Called once, when this worker has applied everything that was in the log at the start.
+    /// Called once, when this worker has applied all entries that were in the log at startup.
     pub(crate) on_caught_up: Option<Box<dyn FnOnce() + Send>>,
 }
 
@@ -131,15 +137,17 @@ pub(crate) struct WorkerThread {
     sockets: Vec<Option<Socket>>,
     newcomers: Newcomers<Incoming>,
     buffers: Buffers,
-    /// Connections to read in the next turn without a new event.
+    /// Connections to read in the next iteration without waiting for an epoll event.
     ready_to_read: Vec<ConnectionId>,
-    /// Connections with output that does not come from the session layer.
+    /// Connections to write to even if the session layer has no new output, for example to send a TLS
+    /// handshake or a pong.
     ready_to_write: Vec<ConnectionId>,
-    /// Connections that are closing and have a deadline.
+    /// Connections that are closing. Each is dropped at its deadline at the latest.
     closing: Vec<ConnectionId>,
-    /// Requests for which the log had no space, in order. Until they are accepted, no socket is
-    /// read.
+    /// Requests to retry because the log was overloaded, in order per shard. Reading from clients is paused
+    /// until the log accepts them.
     unsent: BTreeMap<ShardId, Vec<Request>>,
+    /// Connections whose reads are paused until the log accepts the unsent requests.
     stalled: Vec<ConnectionId>,
     snapshots: SnapshotRequests,
     latency: Latency,
@@ -148,16 +156,17 @@ pub(crate) struct WorkerThread {
     deliveries: RateMeter,
     cpu: RateMeter,
     lateness: Lateness,
-    /// The limit of deliveries was reached: there may be more.
+    /// Whether the last iteration stopped processing log deliveries at its limit, so that more may be
+    /// pending.
     more_deliveries: bool,
-    /// No hint announced the next entries.
+    /// Whether the next batch of log entries was discovered by a fallback timer instead of a notification.
     is_next_late: bool,
-    /// Further clients wait for what they have missed.
+    /// Whether any clients are still waiting for a replay of the messages that they missed.
     more_replays: bool,
     turns: DurationHistogram,
 }
 
-/// Why a worker's loop ended.
+/// An error that stops a worker's event loop.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WorkerError {
     #[error("cannot wait for sockets: {0}")]
@@ -235,10 +244,8 @@ impl WorkerThread {
     }
 
     fn timeout(&self) -> Duration {
-        if self.more_deliveries
-            || self.more_replays
-            || (!self.ready_to_read.is_empty() && self.unsent.is_empty())
-        {
+        let can_read = !self.ready_to_read.is_empty() && self.unsent.is_empty();
+        if self.more_deliveries || self.more_replays || can_read {
             Duration::ZERO
         } else if !self.unsent.is_empty() {
             OVERLOAD_BACKOFF
@@ -248,13 +255,15 @@ impl WorkerThread {
         }
     }
 
+    /// Runs one iteration of the event loop: reads sockets, appends to the log, applies committed entries and
+    /// writes output.
     fn turn(&mut self, events: &Events) -> Result<Turn, WorkerError> {
         self.inbox.worker_waker.rearm();
         self.turn_began = Instant::now();
         let now = self.now();
         self.inbox.stats.record_turn(now.monotonic_ms);
-        // New connections come first, so that a connection number freed in this turn is not reused
-        // in the same turn.
+        // Accept new connections first, so that a connection ID freed in this iteration is not reused in the
+        // same iteration.
         if let Turn::Stop = self.take_commands(now) {
             return Ok(Turn::Stop);
         }
@@ -267,24 +276,24 @@ impl WorkerThread {
         for event in events {
             self.on_event(event, now);
         }
-        let began = Instant::now();
-        while began.elapsed() < TIME_PER_TURN
+        let started_at = Instant::now();
+        while started_at.elapsed() < TIME_PER_TURN
             && let Some(id) = self.newcomers.next_readable()
         {
             self.read(id, now);
         }
         self.count_named_clients(now);
-        // Appends what was read immediately: the log's disk works while this thread writes to
+        // Append the new requests immediately, so that the log writes to disk while this thread writes to
         // sockets.
         self.submit()?;
         self.take_deliveries(now)?;
-        let began = Instant::now();
-        self.more_replays = self.core.replay_missed(now, || began.elapsed() < TIME_PER_TURN);
-        let ticks = now.monotonic_ms >= self.next_tick_ms;
-        if ticks || self.snapshots.needs_attention() {
+        let started_at = Instant::now();
+        self.more_replays = self.core.replay_missed(now, || started_at.elapsed() < TIME_PER_TURN);
+        let is_tick_due = now.monotonic_ms >= self.next_tick_ms;
+        if is_tick_due || self.snapshots.needs_attention() {
             self.store_history(now)?;
         }
-        if ticks {
+        if is_tick_due {
             let late_ms = now.monotonic_ms - self.next_tick_ms;
             self.next_tick_ms = now.monotonic_ms + TICK_MS;
             self.tick(now, late_ms);
@@ -294,13 +303,13 @@ impl WorkerThread {
         }
         self.submit()?;
         self.write_all(now);
-        // After the writes, only slow readers have output left.
-        if ticks && self.core.memory_pressure() != MemoryPressure::Low {
+        // After the writes, only slow clients still have buffered output.
+        if is_tick_due && self.core.memory_pressure() != MemoryPressure::Low {
             self.core.disconnect_slowest_readers(self.setup.scarce_output_bytes);
             self.write_all(now);
             self.remove_closed(|socket| socket.blocked);
         }
-        // Requests from connections that broke during the writes.
+        // Submit the requests caused by connections that broke during the writes.
         self.submit()?;
         self.turns.observe(self.turn_began.elapsed());
         Ok(Turn::Continue)
@@ -331,8 +340,8 @@ impl WorkerThread {
                     self.next_tick_ms = self.next_tick_ms.min(now.monotonic_ms);
                 }
                 WorkerCommand::Reconfigure(config) => self.reconfigure(&config),
-                // The request may have ended meanwhile.
-                WorkerCommand::Snapshot(answer) => drop(answer.send(snapshots::of_room(&self.core))),
+                // The requester may have gone away meanwhile.
+                WorkerCommand::Snapshot(reply) => drop(reply.send(snapshots::of_room(&self.core))),
                 WorkerCommand::Stop => {
                     self.stop(now);
                     return Turn::Stop;
@@ -342,7 +351,8 @@ impl WorkerThread {
         Turn::Continue
     }
 
-    /// Appends all requests to the log, as one batch per shard.
+    /// Appends all pending requests to the log, in one batch per shard. Also dispatches token, password and
+    /// history jobs to their threads.
     fn submit(&mut self) -> Result<(), WorkerError> {
         let mut batches = std::mem::take(&mut self.unsent);
         for job in self.core.take_token_jobs() {
@@ -370,8 +380,8 @@ impl WorkerThread {
             let hint_for = |requests: &[Request]| self.core.hint_for(requests);
             match self.setup.log.append_with_hint(self.setup.subscriber.id(), shard, requests, &hint_for) {
                 Ok(()) => {}
-                Err(AppendError::Overloaded(back)) => {
-                    self.unsent.insert(shard, back);
+                Err(AppendError::Overloaded(rejected)) => {
+                    self.unsent.insert(shard, rejected);
                 }
                 Err(AppendError::Stopped(_)) => return Err(self.log_stopped()),
             }
@@ -449,15 +459,16 @@ impl WorkerThread {
         Ok(())
     }
 
-    /// Whether the snapshots of a shard are this worker's task.
+    /// Returns a predicate that tests whether this worker is responsible for a shard's snapshots.
     fn own_shards(&self) -> impl Fn(ShardId) -> bool + use<> {
         let WorkerSetup { number, workers, .. } = self.setup;
         move |shard| shard.0 % workers == number
     }
 
-    /// Frees the messages that segments have, and takes the next snapshot.
+    /// Drops stored messages from memory, and starts the next snapshot if one is due.
     fn store_history(&mut self, now: Now) -> Result<(), WorkerError> {
-        // Read first: a snapshot that ends later has not shortened the tails yet.
+        // Check for a running snapshot before trimming. If it finished after the trim, the tails would still
+        // be large and would trigger another snapshot.
         let (is_own, is_writing) = (self.own_shards(), self.snapshots.is_writing());
         let WorkerSetup { tails, log, job_runner, snapshot_queue, .. } = &mut self.setup;
         tails.trim(&mut self.core)?;
@@ -506,19 +517,19 @@ impl WorkerThread {
         });
     }
 
-    fn remove_closed(&mut self, is_over: impl Fn(&Socket) -> bool) {
+    fn remove_closed(&mut self, should_remove: impl Fn(&Socket) -> bool) {
         let closing = std::mem::take(&mut self.closing);
         for id in closing {
             match self.socket(id) {
-                Some(socket) if socket.closing.is_some() && is_over(socket) => self.remove(id),
+                Some(socket) if socket.closing.is_some() && should_remove(socket) => self.remove(id),
                 Some(socket) if socket.closing.is_some() => self.closing.push(id),
                 _ => {}
             }
         }
     }
 
-    /// Sends clients an ERROR line as far as their sockets accept it immediately, and queues the
-    /// last snapshots.
+    /// Closes all connections and queues the final snapshots. Each client gets an ERROR line if its socket
+    /// accepts the line without blocking.
     fn stop(&mut self, now: Now) {
         self.setup.snapshot_queue.stop_soon();
         let open: Vec<_> = (0..self.sockets.len())

@@ -1,4 +1,4 @@
-//! The thread that hashes passwords. There is only one, so that a crowd that signs in leaves the
+//! The thread that hashes passwords. There is only one such thread, so that a surge of sign-ins leaves the
 //! other cores to the workers.
 
 use std::{
@@ -11,19 +11,20 @@ use chat_session::PasswordJob;
 
 use crate::worker::{pool::WorkerCommand, waker::WorkerWaker};
 
-/// Iterations of PBKDF2 for a new password, about 20 ms on a server's core. After a restart, all
-/// clients without resume sign in again; ten times as many iterations would keep them waiting for
-/// minutes.
+/// Number of PBKDF2 iterations for a new password. Hashing takes about 20 ms on a server core.
+///
+/// After a restart, all clients that cannot resume their session sign in again. Ten times as many iterations
+/// would keep them waiting for minutes.
 pub(crate) const ITERATIONS: u32 = 100_000;
 
-/// The worker that gets the result.
+/// A handle for sending a job's result back to the worker that submitted the job.
 #[derive(Clone)]
 pub(crate) struct ReplyTo {
     pub(crate) commands: mpsc::Sender<WorkerCommand>,
     pub(crate) worker_waker: Arc<WorkerWaker>,
 }
 
-/// Clones are handles to the same thread, which ends with the last of them.
+/// A handle to the password hashing thread. The thread stops when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct PasswordHasher(mpsc::Sender<(PasswordJob, ReplyTo)>);
 
@@ -32,7 +33,7 @@ impl PasswordHasher {
         let (sender, jobs) = mpsc::channel::<(PasswordJob, ReplyTo)>();
         thread::Builder::new().name("passwords".into()).spawn(move || {
             for (job, reply_to) in jobs {
-                // A worker that has ended needs no result.
+                // Sending only fails if the worker has stopped and no longer needs the result.
                 let _ = reply_to.commands.send(WorkerCommand::PasswordHashed(job.run()));
                 reply_to.worker_waker.notify();
             }
@@ -41,7 +42,7 @@ impl PasswordHasher {
     }
 
     pub(crate) fn hash(&self, job: PasswordJob, reply_to: &ReplyTo) {
-        // The thread only ends after the last handle.
+        // Sending cannot fail, because the thread runs until the last handle is dropped.
         let _ = self.0.send((job, reply_to.clone()));
     }
 }

@@ -1,4 +1,4 @@
-//! The worker pool, as other threads see it: assigns connections and broadcasts commands.
+//! The handle through which other threads assign connections to workers, send commands and read statistics.
 
 use std::{
     sync::{
@@ -19,55 +19,57 @@ use crate::{
     worker::{stats::WorkerStats, waker::WorkerWaker},
 };
 
-/// A client connection that is to be assigned to a worker.
+/// An accepted client connection that has not been registered with a worker yet.
 #[derive(Debug)]
 pub(crate) struct Incoming {
     pub(crate) stream: std::net::TcpStream,
-    /// The TLS state; its handshake may not be complete.
+    /// The TLS state, or `None` for a plaintext connection. The handshake may still be in progress.
     pub(crate) tls: Option<Box<ServerConnection>>,
     pub(crate) client: Client,
-    /// Whether it is a trusted proxy, which may name the client behind it.
+    /// Whether the peer is a trusted gateway, which may report the real address of the client behind it.
     pub(crate) is_gateway: bool,
     pub(crate) framing: Framing,
-    /// Bytes received after the WebSocket handshake.
+    /// Bytes that were already read from the client after the WebSocket handshake.
     pub(crate) received: Vec<u8>,
     pub(crate) permit: Permit,
 }
 
-/// Commands for a worker.
+/// A command that another thread sends to a worker.
 #[derive(Debug)]
 pub(crate) enum WorkerCommand {
     Connect(Incoming),
-    /// Drain clients, at most `per_second` each second.
+    /// Disconnects all clients gradually before shutdown, at most `per_second` clients per second.
     Drain {
         per_second: u32,
     },
-    /// The drain that follows is that of all nodes.
+    /// Announces that the room is hibernating, so the next drain stops all nodes rather than only this one.
     Hibernate,
-    /// Send clients that can resume to other nodes, at most `per_second` each second, until no more
-    /// than `keep` of them are left.
+    /// Moves clients that can resume their session to other nodes, until at most `keep` such clients remain.
+    /// Moves at most `per_second` clients per second.
     MoveClients {
         keep: usize,
         per_second: u32,
     },
-    /// A token of one of the worker's clients was verified.
+    /// Delivers the result of verifying a client's sign-in token.
     TokenVerified(VerifiedToken),
-    /// A password of one of the worker's clients was hashed.
+    /// Delivers the result of hashing a client's password.
     PasswordHashed(HashedPassword),
-    /// History was read for one of the worker's clients.
+    /// Delivers the result of a client's history query.
     HistoryRead(chat_session::ReadHistory),
     Searched(chat_session::Searched),
     MemoryPressure(chat_session::MemoryPressure),
-    /// The configuration file has changed.
+    /// Applies a reloaded configuration file.
     Reconfigure(Arc<contract::config::NodeConfig>),
-    /// Answer with the state of all shards.
+    /// Requests a snapshot of all shards, which the worker sends on the given channel.
     Snapshot(oneshot::Sender<RoomSnapshot>),
-    /// Write pending output, close all connections and end.
+    /// Flushes pending output, closes all connections and stops the worker.
     Stop,
 }
 
-/// Handle of one worker. The channel needs no bound: permits limit the connections in it, and other
-/// commands are rare.
+/// A handle for sending commands to one worker and reading its statistics.
+///
+/// The channel can be unbounded: admission permits limit the number of queued connections, and other commands
+/// are rare.
 #[derive(Debug)]
 pub(crate) struct WorkerHandle {
     pub(crate) commands: mpsc::Sender<WorkerCommand>,
@@ -91,9 +93,10 @@ impl WorkerPool {
         &self.workers
     }
 
-    /// Assigns the connection to the worker with the fewest connections, in turn if several have
-    /// equally few. (With `SO_REUSEPORT` and one listener per worker, a hash would decide: few
-    /// connections would be spread quite unevenly, and permanently.)
+    /// Assigns a connection to the worker with the fewest connections. Ties are broken round-robin.
+    ///
+    /// One `SO_REUSEPORT` listener per worker would assign by hash instead. That spreads a small number of
+    /// connections unevenly, and the imbalance persists.
     pub(crate) fn assign(&self, incoming: Incoming) {
         let first = self.next.fetch_add(1, Ordering::Relaxed);
         let count = self.workers.len();
@@ -110,20 +113,23 @@ impl WorkerPool {
 
     pub(crate) fn broadcast(&self, command: impl Fn() -> WorkerCommand) {
         for worker in &self.workers {
-            // A worker that has ended needs no command.
+            // Sending only fails if the worker has already stopped.
             let _ = worker.send(command());
         }
     }
 
-    /// The state of all shards at one moment. They belong together, since a worker applies no entry before those
-    /// that it refers to. `None` if the worker has ended.
+    /// Returns a consistent snapshot of all shards, or `None` if the first worker has stopped.
+    ///
+    /// The snapshot is consistent because a worker applies an entry only after the entries that it depends
+    /// on.
     pub(crate) async fn snapshot(&self) -> Option<RoomSnapshot> {
-        let (answer, snapshot) = oneshot::channel();
-        self.workers[0].send(WorkerCommand::Snapshot(answer)).ok()?;
+        let (reply, snapshot) = oneshot::channel();
+        self.workers[0].send(WorkerCommand::Snapshot(reply)).ok()?;
         snapshot.await.ok()
     }
 
-    /// Divides a request to move clients among the workers, which have equally many.
+    /// Tells the workers to move clients to other nodes. Splits `keep` and `per_second` evenly, since the
+    /// workers have similar numbers of clients.
     pub(crate) fn move_clients(&self, keep: u32, per_second: u32) {
         let count = u32::try_from(self.workers.len()).expect("fewer workers than connections");
         for (n, worker) in (0..).zip(&self.workers) {
@@ -132,8 +138,10 @@ impl WorkerPool {
         }
     }
 
-    /// Clients that can move to another node without losing anything. `None` while a crowd connects, such as
-    /// that of a lost node: whoever is connected then stays.
+    /// Returns the number of clients that can move to another node without losing messages.
+    ///
+    /// Returns `None` during a connection surge, for example after another node has failed. No clients are
+    /// moved during a surge.
     pub(crate) fn movable(&self) -> Option<u32> {
         let stats = || self.workers.iter().map(|worker| &worker.stats);
         let is_crowd = stats().any(|stats| stats.is_crowd.load(Ordering::Relaxed));
@@ -144,23 +152,23 @@ impl WorkerPool {
         self.workers.iter().map(|worker| worker.stats.deliveries_per_second.load(Ordering::Relaxed)).sum()
     }
 
-    /// CPU of the whole process.
+    /// Returns the CPU usage of the whole process, in millicores.
     pub(crate) fn cpu_millicores(&self) -> u32 {
         self.workers.iter().map(|worker| worker.stats.cpu_millicores.load(Ordering::Relaxed)).sum()
     }
 
-    /// How long a client that connects now would wait for its turn.
+    /// Returns how long a new connection would wait in the queue of the busiest worker.
     pub(crate) fn expected_wait(&self) -> Duration {
         let waits = self.workers.iter().map(|worker| worker.stats.newcomers_wait_ms.load(Ordering::Relaxed));
         Duration::from_millis(waits.max().unwrap_or_default())
     }
 
-    /// Connections whose clients wait for their turn to log in.
+    /// Returns the number of new connections that are queued for login.
     pub(crate) fn newcomers(&self) -> u32 {
         self.workers.iter().map(|worker| worker.stats.newcomers.load(Ordering::Relaxed)).sum()
     }
 
-    /// How late the busiest worker is.
+    /// Returns the highest event loop lag of any worker, in milliseconds.
     pub(crate) fn late_ms(&self) -> u32 {
         self.workers
             .iter()
@@ -175,8 +183,10 @@ impl WorkerPool {
 }
 
 impl WorkerHandle {
-    /// Returns `Err` if the worker has ended. The command is then dropped, and a connection in it
-    /// closed.
+    /// Sends a command to the worker and wakes it.
+    ///
+    /// Returns `Err` if the worker has stopped. The command is then dropped, which closes any connection that
+    /// it contains.
     fn send(&self, command: WorkerCommand) -> Result<(), ()> {
         self.commands.send(command).map_err(drop)?;
         self.worker_waker.notify();

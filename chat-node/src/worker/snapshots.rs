@@ -1,5 +1,7 @@
-//! The thread that writes snapshots, and between them compacts, copies and verifies history. A worker takes the snapshot, which
-//! is cheap because unchanged data is shared. This thread encodes it and waits for the disk.
+//! The thread that writes snapshots. Between snapshots, it compacts, copies and verifies history.
+//!
+//! A worker captures the state, which is cheap because unchanged data is shared. This thread encodes the
+//! state and waits for the disk.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -20,18 +22,19 @@ use chat_log::{log::Log, snapshot::SnapshotError};
 use chat_session::Worker;
 use chat_state::{channels::ChannelShard, ids::ShardId};
 
-/// Interval at which the thread looks for damage to repair, and for snapshots that nobody has asked for.
+/// Interval between checks for damaged chunks and for shards that need an extra snapshot.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Interval between sweeps that do not help: the disk is full, or no other node can repair the damage.
+/// Delay before forcing another snapshot of a shard if the previous one did not help. This happens when the
+/// disk is full or damage cannot be repaired.
 const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
 const FIRST_VERIFICATION: Duration = Duration::from_secs(5);
 const VERIFY_EVERY: Duration = Duration::from_hours(24);
 const VERIFIED_BYTES_PER_MS: u64 = 4 << 10;
-/// A copy of history shares disks and connections with the log.
+/// Rate limit for copying history from another node. The copy shares disks and connections with the log.
 const COPIED_BYTES_PER_SECOND: u64 = 32 << 20;
 
-/// Takes a snapshot of all of a worker's replicas.
+/// Captures a snapshot of all shards from a worker's state.
 pub(crate) fn of_room(worker: &Worker) -> RoomSnapshot {
     let channels = worker.channels().iter().map(ChannelShard::snapshot).collect();
     RoomSnapshot { directory: worker.directory().snapshot(), channels }
@@ -39,20 +42,21 @@ pub(crate) fn of_room(worker: &Worker) -> RoomSnapshot {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
-    /// The log has asked, or the node stops.
+    /// The log requested the snapshot, or the node is shutting down.
     Log,
-    /// The worker has many messages in memory. A snapshot of another node does as well.
+    /// The worker holds too many unstored messages in memory. The snapshot is skipped if another node has
+    /// already stored them.
     Tail,
 }
 
 struct Job {
     pending: PendingSnapshot,
     cause: Cause,
-    /// Dropped with the job.
+    /// Notifies the worker when this job is dropped. `None` for the final snapshots at shutdown.
     _turn: Option<Turn>,
 }
 
-/// Tells a worker when the thread is done with its snapshot.
+/// A guard that wakes a worker on drop, to signal that its snapshot job has finished.
 struct Turn {
     is_writing: Arc<AtomicBool>,
     worker: Waker,
@@ -65,11 +69,14 @@ impl Drop for Turn {
     }
 }
 
-/// The snapshots of one worker. It takes the next one only when the last is written: one that waits would keep events in
-/// memory which the worker has dropped, and requests for the same shard would each be written.
+/// The pending snapshot requests of one worker.
+///
+/// A worker captures its next snapshot only after the previous one is written. A queued snapshot would pin
+/// events in memory that the worker has already dropped. Waiting also lets repeated requests for a shard be
+/// coalesced.
 #[derive(Default)]
 pub(crate) struct SnapshotRequests {
-    /// The shards that the log has asked for, in order.
+    /// The shards for which the log has requested a snapshot, in request order.
     wanted: VecDeque<ShardId>,
     is_writing: Arc<AtomicBool>,
     was_writing: bool,
@@ -86,30 +93,35 @@ impl SnapshotRequests {
         self.is_writing.load(Ordering::Acquire)
     }
 
-    /// Whether a request waits for the worker, or a snapshot has ended since it last took one.
+    /// Returns whether the worker should check for its next snapshot.
+    ///
+    /// This is the case when no snapshot is being written, and a request is pending or a snapshot has just
+    /// finished.
     pub(crate) fn needs_attention(&self) -> bool {
         (self.was_writing || !self.wanted.is_empty()) && !self.is_writing()
     }
 
-    /// Takes a snapshot that the log wants, or else one of the shard that is `due`.
+    /// Captures and queues the next snapshot, if any. Requests from the log take priority over the shard that
+    /// `due_shard` returns.
     pub(crate) fn take_next(
         &mut self,
         queue: &SnapshotQueue,
         (worker, waker): (&Worker, &Waker),
-        due: impl FnOnce() -> Option<ShardId>,
+        due_shard: impl FnOnce() -> Option<ShardId>,
     ) {
         let wanted = self.wanted.pop_front().map(|shard| (shard, Cause::Log));
-        let next = wanted.or_else(|| Some((due()?, Cause::Tail)));
+        let next = wanted.or_else(|| Some((due_shard()?, Cause::Tail)));
         self.was_writing = next.is_some();
         if let Some((shard, cause)) = next {
             self.is_writing.store(true, Ordering::Release);
-            let turn = Turn { is_writing: Arc::clone(&self.is_writing), worker: waker.clone() };
-            queue.send(worker, shard, cause, Some(turn));
+            let guard = Turn { is_writing: Arc::clone(&self.is_writing), worker: waker.clone() };
+            queue.send(worker, shard, cause, Some(guard));
         }
     }
 }
 
-/// The workers' end of the thread, which ends with the last clone.
+/// The handle through which workers send jobs to the snapshot thread. The thread stops when the last clone is
+/// dropped.
 #[derive(Clone)]
 pub(crate) struct SnapshotQueue {
     sender: mpsc::Sender<Job>,
@@ -118,24 +130,27 @@ pub(crate) struct SnapshotQueue {
 }
 
 impl SnapshotQueue {
-    /// For a worker that stops, and so cannot wait for its turn.
+    /// Queues a final snapshot of `shard` at shutdown, without waiting for the worker's previous snapshot to
+    /// finish.
     pub(crate) fn push_last(&self, worker: &Worker, shard: ShardId) {
         self.send(worker, shard, Cause::Log, None);
     }
 
-    fn send(&self, worker: &Worker, shard: ShardId, cause: Cause, turn: Option<Turn>) {
+    fn send(&self, worker: &Worker, shard: ShardId, cause: Cause, guard: Option<Turn>) {
         if let Some(pending) = PendingSnapshot::of(worker.directory(), worker.channels(), shard) {
-            // The thread ends only after the workers.
-            let _ = self.sender.send(Job { pending, cause, _turn: turn });
+            // Sending cannot fail, because the thread outlives the workers.
+            let _ = self.sender.send(Job { pending, cause, _turn: guard });
         }
     }
 
-    /// From now on the thread only writes the snapshots that the log wants.
+    /// Tells the snapshot thread to stop its background work. It then writes only final snapshots and those
+    /// that the log requests.
     pub(crate) fn stop_soon(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// The shards that need an entry, so that they can get a snapshot.
+    /// Returns and clears the set of shards that need an extra snapshot. The caller must append a log entry
+    /// to each shard to trigger the snapshot.
     pub(crate) fn take_wanted_sweeps(&self) -> BTreeSet<ShardId> {
         std::mem::take(&mut self.wanted_sweeps.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -173,9 +188,9 @@ struct Thread {
     verifier: Verifier,
     verify_at: Instant,
     look_at: Instant,
-    /// While history is being copied.
+    /// When to copy the next chunk of history from another node, or `None` if no copy is in progress.
     copy_at: Option<Instant>,
-    /// The shards that still wait after their last sweep.
+    /// When a snapshot was last forced, for each shard that still needs one. Used for backoff.
     swept_at: BTreeMap<ShardId, Instant>,
 }
 
@@ -192,8 +207,10 @@ impl Thread {
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
             }
             if self.is_stopping.load(Ordering::Relaxed) {
-                (is_compacting, self.look_at) = (false, Instant::now() + LOOK_EVERY);
-                (self.verify_at, self.copy_at) = (self.look_at, None);
+                is_compacting = false;
+                self.look_at = Instant::now() + LOOK_EVERY;
+                self.verify_at = self.look_at;
+                self.copy_at = None;
                 continue;
             }
             is_compacting = self.log.writes_snapshots() && self.writer.compact();
@@ -212,7 +229,7 @@ impl Thread {
         }
     }
 
-    /// Returns the time until the next step.
+    /// Verifies the next chunk of history, and returns the delay until the next verification step.
     fn verify(&mut self) -> Duration {
         if !self.log.writes_snapshots() {
             return FIRST_VERIFICATION;
@@ -221,6 +238,8 @@ impl Thread {
         bytes.map_or(VERIFY_EVERY, |bytes| Duration::from_millis(bytes / VERIFIED_BYTES_PER_MS))
     }
 
+    /// Verifies suspect chunks, refreshes the cache of recent history, and requests extra snapshots where
+    /// needed.
     fn look(&mut self) {
         Verifier::verify_suspects(&self.store);
         self.store.keep_recent();
@@ -235,36 +254,45 @@ impl Thread {
 
     fn write(&mut self, pending: &PendingSnapshot, cause: Cause) {
         let shard = pending.meta.shard;
-        if cause == Cause::Tail
-            && !self.log.writes_snapshots()
-            && self.store.reload(shard).is_ok_and(|newest| newest.through > pending.stored_through())
-        {
+        let is_optional = cause == Cause::Tail && !self.log.writes_snapshots();
+        let is_stored_by_other_node =
+            || self.store.reload(shard).is_ok_and(|latest| latest.through > pending.stored_through());
+        if is_optional && is_stored_by_other_node() {
             self.store.keep_recent();
             return;
         }
-        // Asked first, since preparing the snapshot may already satisfy the need.
+        // Check this first, because preparing the snapshot may already clear the condition.
         let was_awaited = self.writer.has_result(shard);
         let new = match self.writer.prepare(pending) {
             Ok(Some(new)) => new,
             Ok(None) => return,
-            Err(error) => return tracing::warn!(shard = shard.0, %error, "cannot write a snapshot"),
+            Err(error) => return warn_snapshot_failed(shard, &error),
         };
-        let answer = self.log.save_snapshot(new).blocking_recv().unwrap_or(Err(SnapshotError::Stopped));
-        if answer.is_ok() && was_awaited {
+        let result = self.log.save_snapshot(new).blocking_recv().unwrap_or(Err(SnapshotError::Stopped));
+        if result.is_ok() && was_awaited {
             self.swept_at.remove(&shard);
         }
-        self.writer.saved(shard, &answer);
-        match answer {
+        self.writer.saved(shard, &result);
+        match result {
             Ok(saved) => {
                 tracing::debug!(shard = shard.0, index = saved.meta.index.0, "snapshot written");
                 self.store.keep_recent();
             }
             // Another node has written a snapshot meanwhile.
             Err(SnapshotError::UnknownChunk { .. }) => {}
-            // The node is to become a voter, and its next snapshot keeps that history.
+            // The node is about to become a voter, so its next snapshot will retain that history.
             Err(SnapshotError::DropsNeededHistory { .. }) => _ = self.swept_at.remove(&shard),
             // The previous snapshot remains valid, and the log will request another one.
-            Err(error) => tracing::warn!(shard = shard.0, %error, "cannot write a snapshot"),
+            Err(error) => warn_snapshot_failed(shard, &error),
         }
     }
+}
+
+fn warn_snapshot_failed(shard: ShardId, error: &dyn std::fmt::Display) {
+    tracing::warn!(
+        shard = shard.0,
+        %error,
+        "cannot write a snapshot; the previous snapshot remains valid. If this persists, check that the disk \
+         or store is reachable and has free space"
+    );
 }

@@ -14,31 +14,33 @@ use crate::{
     },
 };
 
-/// Maximum number of bytes read from one socket in a turn.
+/// Maximum number of bytes read from one socket at a time.
 const READ_BYTES: usize = 16 * 1024;
 
-/// Time in which a closing connection must accept the remaining output.
+/// Maximum time to flush the remaining output of a closing connection.
 const FLUSH_MS: u64 = 5_000;
-/// Time for the client to close its side after everything was sent.
+/// Maximum time to wait for the client to close its side after all output has been sent.
 const LINGER_MS: u64 = 2_000;
-/// Maximum size of unsent pongs for a client that does not read them; further pongs are dropped.
+/// Maximum size of the WebSocket pongs buffered for a client that does not read them. Further pongs are
+/// dropped.
 const MAX_TAIL_BYTES: usize = 1024;
-/// Number of writes at the start of a connection after which the kernel is told to keep acknowledging at once.
-/// Enough for a handshake, the welcome and the replies to a short script.
+/// Number of initial writes on a connection after which `TCP_QUICKACK` is set again.
+///
+/// This is enough for a handshake, the welcome messages and the replies to a short script.
 const QUICK_ACK_WRITES: u8 = 8;
-/// First byte of a TLS handshake.
+/// The first byte of a TLS handshake record.
 const TLS_HANDSHAKE: u8 = 0x16;
 /// Reply to a client that connects to a TLS port without TLS.
 const NOT_TLS: &str =
     "ERROR :This port is for TLS: turn it on in your client, or use the port without it\r\n";
 
-/// Reason in the QUIT of a client whose host has reset the connection.
+/// The QUIT reason for a client whose connection was reset.
 const RESET: &str = "Connection reset by peer";
 
 /// Read buffers, shared by all sockets of a worker.
 pub(crate) struct Buffers {
     wire: Box<[u8]>,
-    /// Decrypted bytes.
+    /// The buffer for decrypted bytes.
     plain: Box<[u8]>,
 }
 
@@ -53,23 +55,26 @@ pub(crate) struct Socket {
     transport: Transport,
     pub(crate) framing: Framing,
     input: Input,
-    /// Output that does not come from the session layer. It follows the session layer's output,
-    /// since it may only stand between messages.
+    /// Output that the socket generates itself, such as WebSocket pong and close frames.
+    ///
+    /// It is sent after the session layer's output, so that it never interrupts a message.
     tail: Vec<u8>,
     tail_written: usize,
-    /// The kernel's send buffer is full; an event will announce when it has space.
+    /// Whether the kernel's send buffer is full. Writing resumes when epoll reports the socket as writable.
     pub(crate) blocked: bool,
-    /// There may be unread bytes that the kernel will not announce again.
+    /// Whether the socket may have unread input that edge-triggered epoll will not report again.
     pub(crate) unread: bool,
-    /// The client will send nothing more after the bytes that are already there.
+    /// Whether the client has closed its side of the connection. Input that it sent earlier may still be
+    /// unread.
     pub(crate) hung_up: bool,
-    /// A write has failed. Output is dropped from then on, and input is read to its end.
+    /// Whether a write has failed. All further output is discarded, but the remaining input is still read.
     is_broken: bool,
-    /// How many of [`QUICK_ACK_WRITES`] are left.
+    /// Number of remaining writes after which `TCP_QUICKACK` is set again. Starts at [`QUICK_ACK_WRITES`].
     quick_ack_writes: u8,
-    /// The client has sent everything, and some of its lines still wait in the session layer.
+    /// Whether the client's input has ended. The socket stays open until the session layer has processed the
+    /// remaining lines.
     pub(crate) has_ended: bool,
-    /// Code of the close frame that the client's input has called for. It is sent once the waiting lines are done.
+    /// The WebSocket close code to send once the client's remaining lines have been processed.
     due_code: Option<u16>,
     pub(crate) closing: Option<Closing>,
     pub(crate) permit: Permit,
@@ -85,29 +90,31 @@ enum Input {
 pub(crate) struct Closing {
     /// The connection is dropped at this time, even if output remains.
     pub(crate) deadline_ms: u64,
-    /// Everything was sent, including the end of the stream.
+    /// Whether all output has been sent and the write side has been shut down.
     shut: bool,
 }
 
-/// Result of a read.
+/// The outcome of reading from a client socket.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ReadResult {
-    /// No more bytes for now; an event will announce new ones.
+    /// All available bytes were read. Epoll will report new input.
     Drained,
-    /// The buffer was filled. There may be more bytes, which the kernel will not announce again.
+    /// The read filled the buffer. More input may be available, and edge-triggered epoll will not report it
+    /// again.
     More,
-    /// The client is gone. The reason is for its QUIT.
+    /// The connection was closed or has failed. Contains the reason for the client's QUIT message.
     Gone(&'static str),
 }
 
-/// Result of a write.
+/// The outcome of writing to a client socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteResult {
-    /// No output is left.
+    /// All output was written.
     Done,
-    /// Output is left until the socket is writable.
+    /// The send buffer is full. The remaining output must wait until the socket is writable.
     Blocked,
-    /// The client reads nothing more. Its input may still wait.
+    /// The write failed, and the client cannot receive any more output. The socket may still have unread
+    /// input.
     Gone,
 }
 
@@ -135,7 +142,7 @@ impl Socket {
         }
     }
 
-    /// Reads once and passes complete lines to the session layer.
+    /// Reads from the socket once, and passes each complete line to the session layer.
     pub(crate) fn read(
         &mut self,
         id: ConnectionId,
@@ -146,10 +153,11 @@ impl Socket {
         let Buffers { wire, plain } = buffers;
         let count = loop {
             match self.transport.read(wire) {
-                // The failed write has taken the error.
+                // The failed write has already consumed the socket error.
                 Ok(0) if self.is_broken => return ReadResult::Gone(RESET),
                 Ok(0) => {
-                    // The client's host has rejected what was written after the end of the client's stream.
+                    // A pending error means that the client's host rejected output written after the client's
+                    // EOF.
                     if matches!(self.transport.stream.take_error(), Ok(Some(_))) {
                         core.left_unread(id);
                     }
@@ -173,7 +181,7 @@ impl Socket {
             }
         };
         if self.hung_up && self.transport.expects_hello() && wire[0] == TLS_HANDSHAKE {
-            // The client will not wait for the answer, which is expensive.
+            // The client has already hung up, so skip the expensive TLS handshake.
             return ReadResult::Gone("Connection closed");
         }
         if self.transport.is_tls() {
@@ -184,8 +192,8 @@ impl Socket {
         if count < wire.len() { ReadResult::Drained } else { ReadResult::More }
     }
 
-    /// Processes bytes that were received before the worker took over the connection, including
-    /// those that TLS has buffered.
+    /// Processes input that arrived before the worker took over the connection, including input buffered by
+    /// TLS.
     pub(crate) fn begin(
         &mut self,
         id: ConnectionId,
@@ -225,7 +233,8 @@ impl Socket {
         }
     }
 
-    /// Processes bytes from the client. Those of a closing connection are dropped.
+    /// Splits plaintext input into lines and passes them to the session layer. Discards the input if the
+    /// connection is closing.
     pub(crate) fn receive(&mut self, id: ConnectionId, core: &mut Worker, bytes: &mut [u8], now: Now) {
         if self.closing.is_some() || self.has_ended {
             return;
@@ -260,7 +269,7 @@ impl Socket {
                     }
                 }
                 Ok(Some(Received::TooLong)) => core.receive_too_long(id, now),
-                // Answering the latest ping is sufficient (RFC 6455 section 5.5.3).
+                // Replying to the latest ping is sufficient (RFC 6455 section 5.5.3).
                 Ok(Some(Received::Ping(payload))) => pongs = websocket::pong(payload),
                 Ok(Some(Received::Pong)) => {}
                 Ok(Some(Received::Close(code))) => {
@@ -276,13 +285,14 @@ impl Socket {
             if core.disconnect(id, &reason, now) {
                 self.finish(code, &reason, now);
             } else {
-                (self.has_ended, self.due_code) = (true, Some(code));
+                self.has_ended = true;
+                self.due_code = Some(code);
             }
         }
     }
 
-    /// Ends the connection after the remaining output. A WebSocket is closed with this code and
-    /// reason.
+    /// Closes the connection gracefully, after the remaining output has been sent. `code` and `reason` are
+    /// used for the WebSocket close frame.
     pub(crate) fn finish(&mut self, code: u16, reason: &str, now: Now) {
         if self.closing.is_none() {
             if self.framing != Framing::Tcp {
@@ -306,7 +316,8 @@ impl Socket {
         }
     }
 
-    /// Whether there is output that does not come from the session layer.
+    /// Returns whether the socket has pending output of its own, such as TLS records or WebSocket control
+    /// frames.
     pub(crate) fn wants_write(&self) -> bool {
         !self.tail.is_empty() || self.transport.wants_write()
     }
@@ -315,12 +326,13 @@ impl Socket {
         &self.transport.stream
     }
 
-    /// Whether lines can be written.
+    /// Returns whether application data can be written, which is the case unless a TLS handshake is in
+    /// progress.
     pub(crate) fn is_open(&self) -> bool {
         self.transport.is_open()
     }
 
-    /// Writes as much output as the kernel accepts. After a failure, all output is dropped.
+    /// Writes as much pending output as the kernel accepts. After a failed write, all output is discarded.
     pub(crate) fn write(&mut self, id: ConnectionId, core: &mut Worker, now: Now) -> WriteResult {
         let result = if self.is_broken { WriteResult::Gone } else { self.send(id, core, now) };
         if result == WriteResult::Gone {
@@ -332,8 +344,11 @@ impl Socket {
         result
     }
 
-    /// After a quick reply, Linux delays its acknowledgements by 40 ms. The kernel of a script that writes line by
-    /// line would keep the last line for that long, and discard it when the script closes with unread replies.
+    /// Sets `TCP_QUICKACK` again after each of the connection's first writes.
+    ///
+    /// Linux delays ACKs by 40 ms once a socket has replied quickly. A script that writes line by line then
+    /// has its last line held back by Nagle's algorithm. That line is lost if the script closes the socket
+    /// with unread replies.
     fn keep_acknowledging(&mut self) {
         if let Some(left) = self.quick_ack_writes.checked_sub(1) {
             self.quick_ack_writes = left;
@@ -387,9 +402,10 @@ impl Socket {
         }
     }
 
-    /// Called when no output is left. A closing connection then signals the end of the stream and
-    /// waits for the client to do the same. Closing immediately with unread input would reset the
-    /// connection, and the reset could overtake the last lines.
+    /// Shuts down the write side of a closing connection once all output has been written.
+    ///
+    /// The socket then waits for the client to close its side. Closing immediately with unread input would
+    /// send a TCP reset, which could overtake the last lines.
     fn written(&mut self, now: Now) -> WriteResult {
         let Some(closing) = &mut self.closing else { return WriteResult::Done };
         if !closing.shut {

@@ -1,4 +1,4 @@
-//! Statistics that threads publish; the admin port reads them without waiting for the threads.
+//! Statistics that worker threads publish. The admin API reads them without waiting for the workers.
 
 use std::{
     collections::VecDeque,
@@ -11,8 +11,8 @@ use std::{
 
 use chat_session::{Counters, Framing};
 
-/// Upper bounds of the buckets of both histograms, in seconds. One more bucket counts everything
-/// above.
+/// Upper bounds of the [`DurationHistogram`] buckets, in seconds. An additional bucket counts all longer
+/// durations.
 pub(crate) const BUCKETS: [f64; 15] =
     [0.000_05, 0.000_1, 0.000_2, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 5.0];
 
@@ -38,23 +38,24 @@ impl DurationHistogram {
     }
 }
 
-/// Rate of a counter over the last seconds.
+/// Measures the per-second rate of a counter as an exponential moving average.
 #[derive(Debug, Default)]
 pub(crate) struct RateMeter {
-    /// Time and count of the last measurement.
+    /// The time in milliseconds and the counter value at the last update.
     last: Option<(u64, u64)>,
-    /// In thousandths.
+    /// The smoothed rate per second, multiplied by 1000 for precision.
     per_second: u64,
 }
 
 impl RateMeter {
-    /// Returns the rate, which is updated once a second.
+    /// Records the current counter value, and returns the smoothed rate per second. The rate is updated at
+    /// most once per second.
     pub(crate) fn measure(&mut self, count: u64, now_ms: u64) -> u32 {
         let (since_ms, before) = *self.last.get_or_insert((now_ms, count));
         let elapsed_ms = now_ms.saturating_sub(since_ms);
         if elapsed_ms >= 1000 {
             let latest = count.saturating_sub(before).saturating_mul(1_000_000) / elapsed_ms;
-            // A single second would show every burst, and a longer average would be late.
+            // A single second would show every burst, and a longer average would react too slowly.
             self.per_second = (2 * self.per_second + latest) / 3;
             self.last = Some((now_ms, count));
         }
@@ -62,23 +63,26 @@ impl RateMeter {
     }
 }
 
-/// Measures how late a worker is for its regular work: clients wait as long when it is busy, or gets no CPU.
+/// Measures event loop lag: how late a worker runs its periodic tick.
+///
+/// Clients see the same delay when the worker is busy or starved of CPU.
 #[derive(Debug, Default)]
 pub(crate) struct Lateness {
-    /// The last measurements, in milliseconds.
+    /// The most recent lag samples, in milliseconds.
     recent: VecDeque<u32>,
 }
 
 impl Lateness {
-    /// At ten measurements per second, these are the last ten seconds.
+    /// Number of samples retained. At ten samples per second, they cover ten seconds.
     const COUNT: usize = 100;
 
-    /// Returns what 99 of 100 measurements did not exceed.
-    pub(crate) fn measure(&mut self, late_ms: u64) -> u32 {
+    /// Records a lag sample, and returns the 99th percentile of the recent samples in milliseconds. This is
+    /// the second-highest sample.
+    pub(crate) fn measure(&mut self, lag_ms: u64) -> u32 {
         if self.recent.len() == Self::COUNT {
             self.recent.pop_front();
         }
-        self.recent.push_back(u32::try_from(late_ms).unwrap_or(u32::MAX));
+        self.recent.push_back(u32::try_from(lag_ms).unwrap_or(u32::MAX));
         let (_, second) = self.recent.iter().fold((0, 0), |(first, second), late| match *late {
             late if late > first => (late, first),
             late => (first, second.max(late)),
@@ -87,7 +91,8 @@ impl Lateness {
     }
 }
 
-/// CPU time of this process in milliseconds. Its rate is a number of millicores.
+/// Returns the CPU time that this process has used, in milliseconds. The increase per second equals the CPU
+/// usage in millicores.
 pub(crate) fn cpu_time_ms() -> u64 {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     u64::try_from(time.tv_sec * 1_000 + time.tv_nsec / 1_000_000).unwrap_or_default()
@@ -96,39 +101,42 @@ pub(crate) fn cpu_time_ms() -> u64 {
 /// Statistics of one worker.
 #[derive(Debug, Default)]
 pub(crate) struct WorkerStats {
-    /// Monotonic time in milliseconds at which the loop last ran.
+    /// Monotonic time in milliseconds at which the event loop last ran.
     turned_ms: AtomicU64,
-    /// Connections that were assigned to the worker and are not closed yet.
+    /// Number of open connections assigned to the worker, excluding WebSocket connections.
     pub(crate) tcp: AtomicU32,
     pub(crate) websocket: AtomicU32,
-    /// Clients that can move to another node without losing anything.
+    /// Number of clients that can move to another node without losing messages.
     pub(crate) movable: AtomicU32,
-    /// More clients are connecting than may begin at once, or have just done so.
+    /// Whether a connection surge is in progress or has just ended. In a surge, clients connect faster than
+    /// the worker admits them.
     pub(crate) is_crowd: AtomicBool,
-    /// Connections whose clients wait for their turn to log in, and how long one more would wait.
+    /// Number of new connections that are queued for login.
     pub(crate) newcomers: AtomicU32,
+    /// Estimated time that a new connection would wait in the login queue, in milliseconds.
     pub(crate) newcomers_wait_ms: AtomicU64,
     pub(crate) deliveries_per_second: AtomicU32,
-    /// CPU of the whole process, which the first worker measures.
+    /// CPU usage of the whole process, in millicores. Only the first worker sets this value.
     pub(crate) cpu_millicores: AtomicU32,
-    /// See [`Lateness`].
+    /// The 99th percentile of the worker's recent event loop lag, in milliseconds. See [`LoopLagMeter`].
     pub(crate) late_ms: AtomicU32,
-    /// Deliveries of messages that no hint had announced.
+    /// Number of messages delivered late, because a fallback timer discovered their log entry instead of a
+    /// notification.
     pub(crate) late_deliveries: AtomicU64,
-    /// The log reported to the worker that it is read-only, and the worker refuses its clients'
-    /// requests.
+    /// Whether the worker rejects client requests because the log is read-only.
     pub(crate) refusing: AtomicBool,
-    /// Why it refuses messages although the log would take them.
+    /// The reason why the worker rejects messages due to overload, or `None` if it is not overloaded.
     overload: Mutex<Option<&'static str>>,
     totals: Mutex<Totals>,
 }
 
-/// Totals since the start.
+/// Cumulative counters and histograms since the process started.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Totals {
     pub(crate) counters: Counters,
+    /// Time from receiving a chat message to its commit.
     pub(crate) acknowledge: DurationHistogram,
-    /// Turns of the workers' loops.
+    /// Durations of event loop iterations.
     pub(crate) turns: DurationHistogram,
 }
 
@@ -182,7 +190,7 @@ impl WorkerStats {
         self.tcp.load(Ordering::Relaxed) + self.websocket.load(Ordering::Relaxed)
     }
 
-    /// The gauge for connections with this framing.
+    /// Returns the gauge that counts open connections of the given kind, TCP or WebSocket.
     pub(crate) fn connection_gauge(&self, framing: Framing) -> &AtomicU32 {
         match framing {
             Framing::Tcp => &self.tcp,
@@ -221,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_pause_is_no_lateness() {
+    fn a_single_pause_does_not_count_as_lag() {
         let mut lateness = Lateness::default();
         assert_eq!([3, 700, 2, 5].map(|late| lateness.measure(late)), [0, 3, 3, 5]);
         assert_eq!(lateness.measure(90), 90);

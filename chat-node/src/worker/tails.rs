@@ -1,4 +1,6 @@
-//! Keeps the messages in a worker's memory few: drops those that segments have, and asks for a snapshot when there are many.
+//! Limits the size of each shard's *tail*, the recent messages that a worker holds in memory.
+//!
+//! Messages are dropped once they are stored in a segment. A large tail triggers a snapshot.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,15 +13,24 @@ use chat_state::{
 
 use crate::memory::budget::MemoryBudget;
 
+/// Delay before requesting another snapshot of a shard if the previous request stored no messages.
 const ASK_AGAIN_MS: u64 = 1_000;
 
+/// Limits the memory that a worker uses for messages that are not yet stored in segments.
 pub(crate) struct Tails {
     store: Arc<SegmentStore>,
-    /// Size at which the worker takes no more messages.
+    /// The size of a shard's unstored messages at which the worker stops accepting new messages.
     pub(crate) limit_bytes: u64,
+    /// The size of a shard's unstored messages at which a snapshot is triggered.
     snapshot_bytes: u64,
-    /// When each shard was last due for a snapshot, and where its tail began then.
-    asked: BTreeMap<ShardId, (u64, Position)>,
+    /// The latest snapshot request for each shard.
+    last_requests: BTreeMap<ShardId, LastRequest>,
+}
+
+struct LastRequest {
+    at_ms: u64,
+    /// The position up to which the shard's messages were stored at the time of the request.
+    stored_through: Position,
 }
 
 impl Tails {
@@ -28,10 +39,12 @@ impl Tails {
             store,
             limit_bytes: budget.tail_bytes,
             snapshot_bytes: budget.tail_snapshot_bytes,
-            asked: BTreeMap::new(),
+            last_requests: BTreeMap::new(),
         }
     }
 
+    /// Drops the messages that are stored in segments from the worker's memory. Fails if stored history has
+    /// been lost.
     pub(crate) fn trim(&self, worker: &mut Worker) -> Result<(), HistoryError> {
         for (at, shard) in self.store.shards().enumerate() {
             let catalog = self.store.catalog(shard);
@@ -41,8 +54,11 @@ impl Tails {
         Ok(())
     }
 
-    /// The shard that needs a snapshot most, of those that are the worker's task. A node that does not write them waits
-    /// longer, and usually finds that the leader has saved one.
+    /// Returns the worker's shard with the most unstored messages in memory, if they exceed the snapshot
+    /// threshold.
+    ///
+    /// The threshold is 50 % higher on a node that does not normally write snapshots. Usually the leader
+    /// saves a snapshot before that threshold is reached.
     pub(crate) fn due(
         &mut self,
         worker: &Worker,
@@ -50,18 +66,20 @@ impl Tails {
         writes_snapshots: impl Fn() -> bool,
         now_ms: u64,
     ) -> Option<ShardId> {
-        let bytes = self.snapshot_bytes;
-        let is_large = |tail: u64| tail >= bytes && (tail >= bytes + bytes / 2 || writes_snapshots());
+        let threshold = self.snapshot_bytes;
+        let follower_threshold = threshold + threshold / 2;
+        let is_large = |bytes: u64| bytes >= threshold && (bytes >= follower_threshold || writes_snapshots());
         let is_due = |shard: &&ChannelShard| {
-            let is_recent = |(at_ms, after): &(u64, Position)| {
-                *after == shard.stored_through() && now_ms < at_ms + ASK_AGAIN_MS
+            let is_in_backoff = |request: &LastRequest| {
+                request.stored_through == shard.stored_through() && now_ms < request.at_ms + ASK_AGAIN_MS
             };
             is_own(shard.shard())
                 && is_large(shard.tail_bytes())
-                && !self.asked.get(&shard.shard()).is_some_and(is_recent)
+                && !self.last_requests.get(&shard.shard()).is_some_and(is_in_backoff)
         };
         let shard = worker.channels().iter().filter(is_due).max_by_key(|shard| shard.tail_bytes())?;
-        self.asked.insert(shard.shard(), (now_ms, shard.stored_through()));
+        let request = LastRequest { at_ms: now_ms, stored_through: shard.stored_through() };
+        self.last_requests.insert(shard.shard(), request);
         Some(shard.shard())
     }
 }

@@ -13,8 +13,8 @@ use rustls::{InvalidMessage, ServerConnection};
 use sha2::{Digest, Sha256};
 use socket2::SockRef;
 
-/// Maximum number of bytes to encrypt at a time: one TLS record. Other output stays in the
-/// connection's buffer, where it counts towards the limit.
+/// Maximum number of bytes encrypted at a time, which is one TLS record. The remaining output stays in the
+/// connection's send queue, where it counts towards the queue's limit.
 const MAX_WRITE_BYTES: usize = 16 * 1024;
 
 pub(crate) struct Transport {
@@ -23,15 +23,15 @@ pub(crate) struct Transport {
     certificate: Option<Fingerprint>,
 }
 
-/// Why nothing more can be read.
+/// The reason why no more data can be read from a TLS connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TransportError {
-    /// The client signalled the end of its stream.
+    /// The client closed the TLS stream.
     Closed,
-    /// The client does not use TLS. From now on the transport does not either.
+    /// The client sent plaintext instead of a TLS handshake. The transport switches to plaintext.
     NotTls,
-    /// The client violated the TLS protocol or rejected the server's parameters. It gets an alert
-    /// if possible.
+    /// The client violated the TLS protocol or rejected the server's parameters. A TLS alert is sent if
+    /// possible.
     Tls,
 }
 
@@ -44,33 +44,36 @@ impl Transport {
         self.tls.is_some()
     }
 
-    /// The client's certificate, once the handshake is over.
+    /// Takes the fingerprint of the client's certificate. Returns `Some` only once, after a handshake in
+    /// which the client presented a certificate.
     pub(crate) fn take_certificate(&mut self) -> Option<Fingerprint> {
         self.certificate.take()
     }
 
-    /// Whether lines can be written: no handshake is in progress.
+    /// Returns whether application data can be written, which is the case unless a TLS handshake is in
+    /// progress.
     pub(crate) fn is_open(&self) -> bool {
         self.tls.as_ref().is_none_or(|tls| !tls.is_handshaking())
     }
 
-    /// Whether the client has yet to begin its TLS handshake.
+    /// Returns whether this is a TLS connection that is still waiting for the ClientHello.
     pub(crate) fn expects_hello(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.negotiated_cipher_suite().is_none())
     }
 
-    /// Whether TLS itself has output.
+    /// Returns whether the TLS layer has records waiting to be written.
     pub(crate) fn wants_write(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.wants_write())
     }
 
-    /// Reads bytes from the socket, for [`Self::decrypt`].
+    /// Reads raw bytes from the socket. On a TLS connection, pass them to [`Self::decrypt`].
     pub(crate) fn read(&mut self, wire: &mut [u8]) -> io::Result<usize> {
         self.stream.read(wire)
     }
 
-    /// Decrypts bytes from the socket; only for TLS. Returns 0 once `wire` has been consumed and
-    /// yields no more.
+    /// Decrypts bytes from `wire` into `plain`, and returns the number of plaintext bytes.
+    ///
+    /// Returns 0 once `wire` is consumed and no plaintext remains, or if the connection does not use TLS.
     pub(crate) fn decrypt(&mut self, wire: &mut &[u8], plain: &mut [u8]) -> Result<usize, TransportError> {
         let Some(tls) = &mut self.tls else { return Ok(0) };
         loop {
@@ -87,13 +90,14 @@ impl Transport {
                 tracing::debug!(%error, "a TLS connection broke");
                 return Err(TransportError::Tls);
             }
-            let opening = tls.is_handshaking();
+            let was_handshaking = tls.is_handshaking();
             let processed = tls.process_new_packets();
-            if opening && !tls.is_handshaking() {
-                // The client's last handshake message gets no reply.
+            if was_handshaking && !tls.is_handshaking() {
+                // The client's last handshake message gets no reply that could carry the ACK.
                 acknowledge_now(&self.stream);
-                let shown = tls.peer_certificates().and_then(|chain| chain.first());
-                self.certificate = shown.map(|certificate| Fingerprint(Sha256::digest(certificate).into()));
+                let presented = tls.peer_certificates().and_then(|chain| chain.first());
+                self.certificate =
+                    presented.map(|certificate| Fingerprint(Sha256::digest(certificate).into()));
             }
             if let Err(error) = processed {
                 tracing::debug!(%error, "a TLS connection broke");
@@ -107,8 +111,9 @@ impl Transport {
         }
     }
 
-    /// Accepts some of the bytes and returns their number. Encrypted bytes count as accepted, but
-    /// are only sent by the next call of this method or [`Self::flush`].
+    /// Writes a prefix of `bytes` and returns its length.
+    ///
+    /// With TLS, the encrypted data is buffered until the next call of this method or [`Self::flush`].
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.flush()?;
         match &mut self.tls {
@@ -117,7 +122,7 @@ impl Transport {
         }
     }
 
-    /// Writes the encrypted bytes.
+    /// Writes all buffered TLS records to the socket.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         let Some(tls) = &mut self.tls else { return Ok(()) };
         while tls.wants_write() {
@@ -128,7 +133,7 @@ impl Transport {
         Ok(())
     }
 
-    /// Signals the end of the stream to the client.
+    /// Shuts down the write side of the connection, after sending a TLS `close_notify` if applicable.
     pub(crate) fn shut(&mut self) -> io::Result<()> {
         if let Some(tls) = &mut self.tls {
             tls.send_close_notify();
@@ -138,8 +143,10 @@ impl Transport {
     }
 }
 
-/// Acknowledges received data immediately. Many clients only send a line once their previous bytes
-/// have been acknowledged (Nagle's algorithm). The kernel would delay that by 40 ms.
+/// Sets `TCP_QUICKACK`, so that received data is acknowledged immediately.
+///
+/// Many clients send a line only after their previous bytes were acknowledged (Nagle's algorithm). A delayed
+/// ACK would stall them for 40 ms.
 pub(super) fn acknowledge_now(stream: &TcpStream) {
     // If this fails, the line arrives a little later.
     let _ = SockRef::from(stream).set_tcp_quickack(true);

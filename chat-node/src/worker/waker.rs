@@ -1,4 +1,5 @@
-//! Wakes a worker's loop from other threads, with at most one system call until the loop runs.
+//! Wakes a worker's event loop from other threads. Wake-ups are coalesced into at most one system call per
+//! loop iteration.
 
 use std::{
     io,
@@ -31,7 +32,8 @@ impl WorkerWaker {
         }
     }
 
-    /// Called before the loop checks its inputs: later notifications must wake it again.
+    /// Resets the waker, so that the next notification wakes the event loop again. Call this before the loop
+    /// checks its inputs.
     pub(crate) fn rearm(&self) {
         self.notified.store(false, Ordering::Release);
     }

@@ -1,20 +1,21 @@
-//! WebSocket frames (RFC 6455): decodes client frames in bounded memory, and encodes control
-//! frames. The session layer frames messages to clients.
+//! WebSocket framing (RFC 6455): decodes client frames in bounded memory, and encodes control frames. The
+//! session layer frames the messages that are sent to clients.
 //!
-//! Own code, because `tungstenite` keeps a read buffer for every connection, and cannot skip a
-//! message that is too long.
+//! `tungstenite` is not used because it keeps a read buffer for every connection, and cannot skip a message
+//! that is too long.
 
 use chat_protocol::wire_sizes::CLIENT_LINE_BYTES;
 use chat_session::CloseCode;
 
-/// Maximum length of a message that is kept: a line, and the CR LF that some clients append.
+/// Maximum length of an accepted message: one IRC line, plus the CR LF that some clients append.
 const MAX_LINE_BYTES: usize = CLIENT_LINE_BYTES + 2;
-/// A longer message closes the connection. Messages between the two limits are dropped, like any
-/// line that is too long.
+/// Maximum message length before the connection is closed. A message within this limit but above
+/// `MAX_LINE_BYTES` is only dropped.
 const MAX_MESSAGE_BYTES: u64 = 64 * 1024;
-/// Maximum payload of a control frame (section 5.5).
+/// Maximum payload size of a control frame (RFC 6455 section 5.5).
 const CONTROL_BYTES: usize = 125;
-/// Opcode and length (2 bytes), extended length (8), mask (4).
+/// Maximum size of a frame header: 2 bytes for opcode and length, 8 for the extended length, and 4 for the
+/// mask.
 const MAX_HEADER_BYTES: usize = 14;
 
 const CONTINUATION: u8 = 0x0;
@@ -27,16 +28,16 @@ const PONG: u8 = 0xa;
 const FIN: u8 = 0x80;
 const MASKED: u8 = 0x80;
 
-/// Something that a client sent.
+/// A message or control frame received from a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Received<'a> {
-    /// A complete message; valid UTF-8 if it was sent as text.
+    /// A complete data message. A text message is guaranteed to be valid UTF-8.
     Message(&'a [u8]),
-    /// A message that was dropped because it is longer than any line.
+    /// A message that was dropped because it exceeds the maximum IRC line length.
     TooLong,
     Ping(&'a [u8]),
     Pong,
-    /// The client closes the connection, with this code if it gave one.
+    /// A close frame, with its status code if the client sent one.
     Close(Option<u16>),
 }
 
@@ -64,7 +65,7 @@ pub(crate) enum Violation {
 }
 
 impl Violation {
-    /// The close code for this violation (section 7.4.1).
+    /// Returns the WebSocket close code for this violation (RFC 6455 section 7.4.1).
     pub(crate) fn code(self) -> u16 {
         u16::from(match self {
             Self::Utf8 => CloseCode::InvalidText,
@@ -74,22 +75,24 @@ impl Violation {
     }
 }
 
-/// Decodes a client's bytes into messages. A message that is complete in the input is unmasked in
-/// place instead of being copied.
+/// An incremental decoder for WebSocket frames from a client.
+///
+/// A message that arrives in one piece is unmasked in place, without copying.
 #[derive(Debug, Default)]
 pub(crate) struct Decoder {
     header: [u8; MAX_HEADER_BYTES],
     header_bytes: u8,
     frame: Option<Frame>,
     message: Option<Message>,
-    /// Payload received so far of a message that spans several inputs.
+    /// The payload received so far of a message that spans several frames or reads.
     partial_message: Vec<u8>,
-    /// The same for a control frame, which may occur between the frames of a message.
+    /// The payload received so far of a control frame, which may arrive between the fragments of a message.
     control: Vec<u8>,
     returned: ReturnedBuffer,
 }
 
-/// The buffer that the last call returned, to be cleared by the next one.
+/// Identifies the buffer that the last result of [`Decoder::next`] borrowed. The next call clears that
+/// buffer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum ReturnedBuffer {
     #[default]
@@ -104,7 +107,7 @@ struct Frame {
     opcode: u8,
     fin: bool,
     remaining: u64,
-    /// Rotated so that its first byte applies to the next byte of the payload.
+    /// The masking key, rotated so that its first byte applies to the next payload byte.
     mask: [u8; 4],
 }
 
@@ -116,8 +119,9 @@ struct Message {
 }
 
 impl Decoder {
-    /// Consumes `input` up to the end of a message or control frame. Returns `None` once `input` is
-    /// empty. After an error the decoder cannot be used any more.
+    /// Decodes the next message or control frame, and advances `input` past it.
+    ///
+    /// Returns `None` if more input is needed. The decoder must not be used after an error.
     pub(crate) fn next<'d, 'i: 'd>(
         &'d mut self,
         input: &mut &'i mut [u8],
@@ -135,23 +139,26 @@ impl Decoder {
                     None => return Ok(None),
                 },
             };
-            let there = usize::try_from(frame.remaining).unwrap_or(usize::MAX).min(input.len());
-            let (payload, rest) = std::mem::take(input).split_at_mut(there);
+            let available = usize::try_from(frame.remaining).unwrap_or(usize::MAX).min(input.len());
+            let (payload, rest) = std::mem::take(input).split_at_mut(available);
             *input = rest;
             let mask = unmask(payload, frame.mask);
-            let left = frame.remaining - there as u64;
-            self.frame = (left > 0).then_some(Frame { remaining: left, mask, ..frame });
-            let ended = left == 0;
+            let remaining = frame.remaining - available as u64;
+            self.frame = (remaining > 0).then_some(Frame { remaining, mask, ..frame });
+            let is_frame_complete = remaining == 0;
             if frame.opcode & 0x8 != 0 {
-                if ended && self.control.is_empty() {
+                if is_frame_complete && self.control.is_empty() {
                     return control(frame.opcode, payload).map(Some);
                 }
                 self.control.extend_from_slice(payload);
-                if ended {
+                if is_frame_complete {
                     self.returned = ReturnedBuffer::Control;
                     return control(frame.opcode, &self.control).map(Some);
                 }
-            } else if ended && frame.fin && self.partial_message.is_empty() && payload.len() <= MAX_LINE_BYTES
+            } else if is_frame_complete
+                && frame.fin
+                && self.partial_message.is_empty()
+                && payload.len() <= MAX_LINE_BYTES
             {
                 // The message is complete in this input, unless earlier parts of it were dropped.
                 let message = self.message.take().expect("a data frame belongs to a message");
@@ -161,7 +168,7 @@ impl Decoder {
                 return finish(message, payload).map(Some);
             } else {
                 self.buffer_payload(payload);
-                if ended && frame.fin {
+                if is_frame_complete && frame.fin {
                     let message = self.message.take().expect("a data frame belongs to a message");
                     self.returned = ReturnedBuffer::Message;
                     if message.total > MAX_LINE_BYTES as u64 {
@@ -176,13 +183,14 @@ impl Decoder {
         }
     }
 
-    /// Size of the buffers for incomplete messages.
+    /// Returns the total capacity of the buffers for incomplete messages, in bytes.
     #[cfg(test)]
-    fn held(&self) -> usize {
+    fn buffer_capacity(&self) -> usize {
         self.partial_message.capacity() + self.control.capacity()
     }
 
-    /// Reads and validates a header, and adds its payload length to the current message.
+    /// Reads and validates a frame header, and adds its payload length to the current message. Returns `None`
+    /// if the header is incomplete.
     fn read_header(&mut self, input: &mut &mut [u8]) -> Result<Option<Frame>, Violation> {
         loop {
             let have = usize::from(self.header_bytes);
@@ -217,7 +225,7 @@ impl Decoder {
         Ok(Some(frame))
     }
 
-    /// Buffers a part of a message. Nothing is kept of a message that is too long.
+    /// Buffers part of a message's payload. Discards the payload if the message is too long.
     fn buffer_payload(&mut self, payload: &[u8]) {
         let total = self.message.map_or(0, |message| message.total);
         if total > MAX_LINE_BYTES as u64 {
@@ -228,9 +236,10 @@ impl Decoder {
     }
 }
 
-/// Length of the header that starts with these bytes, as far as they determine it.
-fn header_bytes(start: &[u8]) -> usize {
-    let Some(second) = start.get(1) else { return 2 };
+/// Returns the length of the frame header that starts with `prefix`. Returns the minimum length, 2, if
+/// `prefix` is too short to tell.
+fn header_bytes(prefix: &[u8]) -> usize {
+    let Some(second) = prefix.get(1) else { return 2 };
     let extended = match second & 0x7f {
         126 => 2,
         127 => 8,
@@ -309,8 +318,8 @@ fn close_code(payload: &[u8]) -> Result<Option<u16>, Violation> {
         [high, low, reason @ ..] => (u16::from_be_bytes([*high, *low]), reason),
         [_] => return Err(Violation::CloseCode),
     };
-    // Codes that are allowed in a frame (section 7.4): the defined ones, and those for libraries
-    // and applications.
+    // Codes that are allowed in a frame (RFC 6455 section 7.4): the registered codes, and the ranges for
+    // libraries and applications.
     if !matches!(code, 1000..=1003 | 1007..=1014 | 3000..=4999) {
         return Err(Violation::CloseCode);
     }
@@ -320,12 +329,12 @@ fn close_code(payload: &[u8]) -> Result<Option<u16>, Violation> {
     Ok(Some(code))
 }
 
-/// Encodes the reply to a ping.
+/// Encodes a pong frame that echoes the payload of a ping.
 pub(crate) fn pong(payload: &[u8]) -> Vec<u8> {
     server_control(PONG, payload)
 }
 
-/// Encodes a close frame. A reason that is too long is cut at a character boundary.
+/// Encodes a close frame. A reason that is too long is truncated at a character boundary.
 pub(crate) fn close(code: u16, reason: &str) -> Vec<u8> {
     let reason = &reason[..reason.floor_char_boundary(CONTROL_BYTES - 2)];
     server_control(CLOSE, &[&code.to_be_bytes(), reason.as_bytes()].concat())
@@ -379,12 +388,15 @@ mod tests {
                     Received::Close(code) => format!("close {code:?}"),
                 });
             }
-            assert!(decoder.held() <= 2 * (MAX_LINE_BYTES + CONTROL_BYTES + 1), "memory is bounded");
+            assert!(
+                decoder.buffer_capacity() <= 2 * (MAX_LINE_BYTES + CONTROL_BYTES + 1),
+                "memory is bounded"
+            );
         }
         Ok(out)
     }
 
-    /// Decodes the bytes and checks that the result does not depend on how they are split.
+    /// Decodes `bytes` in chunks of several sizes, and asserts that the result is always the same.
     fn all_cuts(bytes: &[u8]) -> Result<Vec<String>, Violation> {
         let whole = decode(bytes, bytes.len().max(1));
         for chunk in [1, 2, 3, 5, 7, 64] {

@@ -1,9 +1,10 @@
-//! The delay before a failed operation is retried, for all crates of the chat node. The operator
-//! has its own, because the two programs share nothing but the interface in `contract`.
+//! Retry backoff for all crates of the chat node.
+//!
+//! The operator has its own implementation, because the two binaries share only the `contract` crate.
 
 use std::time::Duration;
 
-/// The shortest and the longest delay. How it grows between them depends on what failed.
+/// Bounds of a retry delay. Each method implements a different backoff strategy within these bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
     pub first: Duration,
@@ -11,31 +12,33 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// The delay after a number of consecutive failures. It doubles with each of them.
+    /// Returns the delay after `failures` consecutive failures. The delay doubles with each failure, up to
+    /// `max_delay`.
     pub fn doubling(self, failures: u32) -> Duration {
         let factor = 1u32.checked_shl(failures.saturating_sub(1));
         let doubled = factor.and_then(|factor| self.first.checked_mul(factor));
         doubled.map_or(self.last, |delay| delay.min(self.last))
     }
 
-    /// The same, shortened by up to a half, so that nodes which lost the same peer do not all
-    /// return at the same moment.
+    /// Returns the exponential backoff delay, reduced by a pseudo-random jitter of up to 50 %.
+    ///
+    /// The jitter keeps nodes that lost the same peer from all retrying at the same time.
     pub fn jittered(self, failures: u32, jitter_seed: u64) -> Duration {
         let half = self.doubling(failures) / 2;
         half + half.mul_f64(fraction(jitter_seed ^ u64::from(failures)))
     }
 
-    /// The delay for an operation that has been failing for `failing_for`. Short failures are
-    /// retried quickly, so that users do not notice them, and the delay stays below a twentieth of
-    /// the failure's duration where the limits allow. The shortest delay keeps many nodes from
-    /// overloading a store that is slow to recover.
+    /// Returns a retry delay of one twentieth of `failing_for`, clamped to `min_delay..=max_delay`.
+    ///
+    /// Short outages are thus retried quickly, so that users do not notice them. The minimum delay keeps many
+    /// nodes from overloading a store that is slow to recover.
     pub fn proportional(self, failing_for: Duration) -> Duration {
         (failing_for / 20).clamp(self.first, self.last)
     }
 }
 
-/// A pseudo-random number in 0..1 (the finalizer of SplitMix64). A seed instead of randomness keeps
-/// the simulation reproducible.
+/// Returns a pseudo-random number in `0.0..1.0`, computed with the SplitMix64 finalizer. The result depends
+/// only on the seed, which keeps simulations reproducible.
 fn fraction(jitter_seed: u64) -> f64 {
     let mut mixed = jitter_seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

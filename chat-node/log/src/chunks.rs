@@ -1,4 +1,4 @@
-//! Access to single chunks of history, wherever the snapshots that list them are stored.
+//! Access to individual chunks of message history, on a local disk or in a shared store.
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
@@ -12,12 +12,12 @@ use crate::{
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChunkError {
-    /// A later snapshot has replaced it, or it was lost.
+    /// The chunk does not exist. A later snapshot has replaced it, or it was lost.
     #[error("it is missing")]
     Missing,
     #[error("{0}")]
     Damaged(String),
-    /// Says nothing about the chunk. A retry may help.
+    /// The disk or store could not be accessed. The chunk may be intact, and a retry may succeed.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -28,32 +28,40 @@ impl From<StoreError> for ChunkError {
     }
 }
 
-/// Every call blocks, up to the timeout of the disk or store.
+/// Synchronous access to stored chunks of message history. Every method blocks, at most for the timeout of
+/// the disk or store.
 pub trait Chunks: Send + Sync {
-    /// The catalog of the shard's newest snapshot; `None` if it has none.
+    /// Returns the catalog chunk of the shard's latest snapshot, or `None` if there is no snapshot or no
+    /// catalog.
     fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError>;
 
-    /// Reads a part of a chunk without verifying it. The answer is shorter if the chunk is.
+    /// Reads a byte range of a chunk without verifying its checksum. Returns fewer bytes if the chunk ends
+    /// within the range.
     fn read(&self, shard: ShardId, chunk: &ChunkRef, range: Range<u64>) -> Result<Vec<u8>, ChunkError>;
 
     /// Stores a chunk. It may be removed again unless the shard's next snapshot lists it.
     fn write(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError>;
 
-    /// False if it is known that so much would leave no space for snapshots.
+    /// Returns whether `bytes` more bytes can be stored while leaving space for snapshots. Returns `true` if
+    /// the implementation does not track free space.
     fn has_space_for(&self, _bytes: u64) -> bool {
         true
     }
 
-    /// The chunks that could not be sent to another node since the last call.
+    /// Returns and clears the set of chunks that were marked for repair because they could not be sent to a
+    /// peer.
     fn take_suspects(&self) -> BTreeSet<(ShardId, ChunkRef)> {
         BTreeSet::new()
     }
 
-    /// No snapshot will list this chunk. A store leaves it to expire: another node may have written the same one.
+    /// Discards a chunk that no snapshot will reference.
+    ///
+    /// A shared store lets the chunk expire instead of deleting it, because another node may have written the
+    /// same chunk.
     fn discard(&self, _shard: ShardId, _chunk: &ChunkRef) {}
 }
 
-/// [`Chunks`] as a shared store implements it.
+/// Asynchronous counterpart of [`Chunks`], implemented by shared stores.
 pub trait ChunkStore: Send + Sync + 'static {
     fn has_space_for(&self, _bytes: u64) -> bool {
         true
@@ -75,7 +83,10 @@ pub trait ChunkStore: Send + Sync + 'static {
     ) -> impl Future<Output = Result<ChunkRef, ChunkError>> + Send;
 }
 
-/// Runs the calls on the runtime that has the store's connections. For other threads only.
+/// Adapter that implements the blocking [`Chunks`] trait for an asynchronous [`ChunkStore`].
+///
+/// Calls run on the Tokio runtime that owns the store's connections. The adapter must not be used from that
+/// runtime's threads.
 pub struct OnRuntime<S> {
     store: Arc<S>,
     runtime: Handle,
@@ -90,8 +101,8 @@ impl<S: ChunkStore> OnRuntime<S> {
         &self,
         call: impl Future<Output = Result<T, ChunkError>> + Send + 'static,
     ) -> Result<T, ChunkError> {
-        let answer = futures::executor::block_on(self.runtime.spawn(call));
-        answer.unwrap_or_else(|_| Err(ChunkError::Unavailable("the log has stopped".to_owned())))
+        let result = futures::executor::block_on(self.runtime.spawn(call));
+        result.unwrap_or_else(|_| Err(ChunkError::Unavailable("the log has stopped".to_owned())))
     }
 }
 

@@ -4,15 +4,16 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 pub trait Clock: Send + Sync {
-    /// Unix time in milliseconds. May jump in either direction: only for display and for ages in
-    /// days.
+    /// Returns the Unix time in milliseconds. The value may jump in either direction, so use it only for
+    /// display and for ages measured in days.
     fn now_ms(&self) -> u64;
 
-    /// Time since a fixed moment in this process. Never goes backwards; for all timeouts.
+    /// Returns the time since a fixed instant in this process. The value never decreases, and is used for all
+    /// timeouts.
     fn monotonic(&self) -> Duration;
 }
 
-/// The clocks of the operating system.
+/// A [`Clock`] backed by the operating system's wall clock and monotonic clock.
 #[derive(Debug)]
 pub struct SystemClock {
     started: Instant,

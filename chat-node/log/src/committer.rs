@@ -1,6 +1,7 @@
-//! The storage thread's work on a batch of requests, without the thread: stamps them, commits them
-//! together, and returns those that were refused. [`crate::log_thread`] runs it on a thread;
-//! the simulation calls it directly.
+//! Group commit for the local log: assigns sequence numbers to a batch of requests, commits them together,
+//! and returns the rejected ones.
+//!
+//! [`crate::log_thread`] runs the committer on the storage thread. The simulation calls it directly.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ use crate::{
     wal::{Space, WalError},
 };
 
-/// Largest request: far larger than a client's line needs, far smaller than a segment.
+/// Maximum size of a request. It is far larger than any IRC line needs, and far smaller than a WAL segment.
 pub const MAX_REQUEST_BYTES: usize = 1 << 20;
 
 /// A request and the subscriber that appended it.
@@ -28,12 +29,12 @@ pub struct PendingRequest {
     pub request: Request,
 }
 
-/// The outcome of a batch: each request is either committed or refused.
+/// The outcome of committing a batch. Each request is either committed or rejected.
 #[derive(Debug, Default)]
 pub struct CommitResult {
     pub committed: Option<CommittedBatch>,
     pub refused: Vec<(PendingRequest, Reason)>,
-    /// Set when the log became read-only or writable again.
+    /// The log's new read-only state, or `None` if the state did not change.
     pub read_only: Option<bool>,
 }
 
@@ -60,30 +61,32 @@ impl Committer {
         self.read_only
     }
 
-    /// Sets the incarnation with which the node registered.
+    /// Sets the node's incarnation, the ID that this run of the process received when it registered.
     pub fn set_incarnation(&mut self, incarnation: Incarnation) {
         // A local log knows the outcome of all requests when `commit` returns.
-        let open = self.producer.set_incarnation(incarnation);
-        assert!(open.is_empty(), "a local log has no requests in flight between two batches");
+        let in_flight = self.producer.set_incarnation(incarnation);
+        assert!(in_flight.is_empty(), "a local log has no requests in flight between two batches");
     }
 
-    /// Commits requests in order. An error is final: the outcome of all of them is unknown.
+    /// Commits the requests in order. An error is fatal and leaves the outcome of all requests unknown.
     pub fn commit(&mut self, requests: Vec<PendingRequest>, now_ms: u64) -> Result<CommitResult, WalError> {
         let mut result = CommitResult::default();
         let requests = self.reject_invalid(requests, &mut result);
         if !self.read_only {
-            let Some(back) = self.try_commit(requests, Space::Ordinary, now_ms, &mut result)? else {
+            let Some(uncommitted) = self.try_commit(requests, Space::Ordinary, now_ms, &mut result)? else {
                 return Ok(result);
             };
             self.read_only = true;
             result.read_only = Some(true);
-            return self.commit_essential(back, now_ms, result);
+            return self.commit_essential(uncommitted, now_ms, result);
         }
         self.commit_essential(requests, now_ms, result)
     }
 
-    /// Checks whether there is disk space again; returns `Some(false)` when the log is writable
-    /// again. Called periodically while read-only.
+    /// Checks whether a read-only log has disk space again. Called periodically while the log is read-only.
+    ///
+    /// Returns the new read-only state, `Some(false)`, if the log became writable, and `None` if nothing
+    /// changed.
     pub fn probe(&mut self) -> Result<Option<bool>, WalError> {
         if !self.read_only {
             return Ok(None);
@@ -98,27 +101,28 @@ impl Committer {
         }
     }
 
-    /// Refuses requests that can never be committed, and returns the others.
+    /// Rejects requests that are too large or address an unknown shard, and returns the valid requests.
     fn reject_invalid(
         &self,
         requests: Vec<PendingRequest>,
         result: &mut CommitResult,
     ) -> Vec<PendingRequest> {
         let shards = self.log.identity().shards;
-        let mut good = Vec::with_capacity(requests.len());
+        let mut valid = Vec::with_capacity(requests.len());
         for pending in requests {
             if pending.shard.0 > shards {
                 result.refused.push((pending, Reason::NoSuchShard));
             } else if pending.request.weight() > MAX_REQUEST_BYTES {
                 result.refused.push((pending, Reason::TooLarge));
             } else {
-                good.push(pending);
+                valid.push(pending);
             }
         }
-        good
+        valid
     }
 
-    /// Commits on a full disk: only essential requests, in the space reserved for them.
+    /// Commits only the essential requests, using the space reserved for them, and rejects the rest. Used
+    /// while the disk is full.
     fn commit_essential(
         &mut self,
         requests: Vec<PendingRequest>,
@@ -128,13 +132,14 @@ impl Committer {
         let (essential, others): (Vec<_>, Vec<_>) =
             requests.into_iter().partition(|pending| pending.request.command.is_essential());
         result.refused.extend(others.into_iter().map(|pending| (pending, Reason::DiskFull)));
-        if let Some(back) = self.try_commit(essential, Space::Reserved, now_ms, &mut result)? {
-            result.refused.extend(back.into_iter().map(|pending| (pending, Reason::DiskFull)));
+        if let Some(uncommitted) = self.try_commit(essential, Space::Reserved, now_ms, &mut result)? {
+            result.refused.extend(uncommitted.into_iter().map(|pending| (pending, Reason::DiskFull)));
         }
         Ok(result)
     }
 
-    /// Tries once to commit all requests. Returns them when the disk is full.
+    /// Makes one attempt to commit the requests. Returns `Some` with the uncommitted requests if the disk is
+    /// full.
     fn try_commit(
         &mut self,
         requests: Vec<PendingRequest>,
@@ -179,15 +184,13 @@ impl Committer {
             }
             Err(CommitError::Full) => {
                 // Nothing else is in flight, so the whole stream can be rolled back.
-                let mut back = registrations;
+                let mut uncommitted = registrations;
                 for shard in shards {
-                    back.extend(self.producer.roll_back(shard, 1).into_iter().map(|open| PendingRequest {
-                        from: open.from,
-                        shard,
-                        request: request_of(open.proposal),
+                    uncommitted.extend(self.producer.roll_back(shard, 1).into_iter().map(|open| {
+                        PendingRequest { from: open.from, shard, request: request_of(open.proposal) }
                     }));
                 }
-                Ok(Some(back))
+                Ok(Some(uncommitted))
             }
             Err(CommitError::Fatal(error)) => Err(error),
         }

@@ -23,30 +23,30 @@ use crate::{
 /// Number of channel shards in the tests' rooms.
 pub const SHARDS: u16 = 2;
 
-/// Time limit of a whole wait, however many deliveries arrive meanwhile.
+/// Timeout for waiting on a condition. It is not reset when a delivery arrives.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Creates the logs for one test.
 pub trait Factory {
     type Log: Log + 'static;
 
-    /// Opens the log, the same one each time. The tests read its entries through subscriptions.
+    /// Opens the log. Every call opens the same underlying storage.
     fn open(&mut self) -> Opened<Self::Log>;
 
-    /// Stops a log in an orderly way.
+    /// Shuts the log down gracefully.
     fn close(&mut self, log: Self::Log);
 
-    /// Makes the log refuse requests of clients because its medium is full. Returns false if that
-    /// is impossible.
+    /// Simulates full storage, so that the log rejects client requests. Returns `false` if the factory does
+    /// not support this.
     fn fill(&mut self) -> bool;
 
-    /// Undoes `fill`.
+    /// Frees the storage that [`Self::fill_storage`] filled.
     fn drain(&mut self);
 }
 
 pub struct Opened<L> {
     pub log: L,
-    /// The newest snapshot of each shard that has one.
+    /// The latest snapshot of each shard that has one.
     pub snapshots: BTreeMap<ShardId, Snapshot>,
 }
 
@@ -67,7 +67,7 @@ fn registered<L: Log>(log: &L) {
     log.set_incarnation(Incarnation(1));
 }
 
-/// A request that the tests can identify: its producer, and a counter `n` of that producer.
+/// Returns a message request that tests can identify by its `producer` and the counter `n`.
 pub fn request(producer: u64, n: u32, text: &str) -> Request {
     let message = Message {
         kind: MessageKind::Privmsg,
@@ -95,13 +95,14 @@ fn subscribe_to_all<L: Log>(log: &L) -> Subscriber {
     log.subscribe(BTreeMap::new()).expect("from the oldest on")
 }
 
-/// Passes deliveries to `take` until it returns a value. `what` names the awaited state in the panic after the
-/// deadline.
+/// Passes each delivery to `extract` until it returns `Some`, and returns that value.
+///
+/// Panics on timeout. `description` names the awaited condition in the panic message.
 #[track_caller]
 pub fn read_until<T>(
     subscriber: &mut Subscriber,
-    what: &str,
-    mut take: impl FnMut(&Delivery) -> Option<T>,
+    description: &str,
+    mut extract: impl FnMut(&Delivery) -> Option<T>,
 ) -> T {
     let (deadline, mut count, mut last) = (Instant::now() + TIMEOUT, 0_u64, None);
     while Instant::now() < deadline {
@@ -109,35 +110,36 @@ pub fn read_until<T>(
             std::thread::sleep(Duration::from_millis(1));
             continue;
         };
-        if let Some(value) = take(&delivery) {
+        if let Some(value) = extract(&delivery) {
             return value;
         }
         if let Delivery::Fatal(reason) = &delivery {
-            panic!("the log failed before {what}: {reason}");
+            panic!("the log failed before {description}: {reason}");
         }
-        (count, last) = (count + 1, Some(delivery));
+        count += 1;
+        last = Some(delivery);
     }
     panic!(
-        "timed out waiting until {what}; {count} deliveries came, the last: {:.2000}",
+        "timed out waiting until {description}; {count} deliveries came, the last: {:.2000}",
         format!("{last:?}")
     );
 }
 
-/// Saves a snapshot, and waits for the answer.
+/// Saves a snapshot and waits for the result.
 #[track_caller]
 pub fn save(log: &impl Log, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
     in_time("the snapshot is saved or refused", log.save_snapshot(snapshot)).expect("an answer")
 }
 
-/// Runs a future to its end.
+/// Runs a future to completion. Panics with `description` on timeout.
 #[track_caller]
-pub(crate) fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
+pub(crate) fn in_time<T>(description: &str, future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     let value = runtime.block_on(async { tokio::time::timeout(TIMEOUT, future).await });
-    value.unwrap_or_else(|_| panic!("timed out waiting until {what}"))
+    value.unwrap_or_else(|_| panic!("timed out waiting until {description}"))
 }
 
-/// Entries that a subscriber received, and the number of producers' requests in them.
+/// The entries that a subscriber has received, and the number of client requests in them.
 struct Seen {
     entries: BTreeMap<ShardId, Vec<Arc<Entry>>>,
     requests: usize,
@@ -185,7 +187,7 @@ impl Seen {
         });
     }
 
-    /// Producer and number of each request, in the order of the shard.
+    /// Returns the producer and counter of each request received for `shard`, in log order.
     fn order(&self, shard: ShardId) -> Vec<(u64, u32)> {
         let entries = self.entries.get(&shard).into_iter().flatten();
         entries
@@ -199,7 +201,7 @@ impl Seen {
     }
 }
 
-/// Appends requests one by one, waiting for each to come back.
+/// Appends requests one at a time, waiting for each to be committed.
 fn append_and_wait<L: Log>(
     log: &L,
     subscriber: &mut Subscriber,
@@ -334,7 +336,7 @@ pub fn slow_subscribers_miss_nothing<F: Factory>(factory: &mut F) {
     for n in 0..REQUESTS {
         log.append(quick.id(), ShardId(1), vec![request(1, n, &text)]).expect("space in the queue");
         if n % 100 == 99 {
-            // Nobody waits for a subscriber that does not read.
+            // The log does not wait for the subscriber that is not reading.
             seen.until(n as usize + 1, &mut quick);
         }
     }
@@ -372,8 +374,8 @@ pub fn requests_before_registration_are_refused<F: Factory>(factory: &mut F) {
     });
     let registration = Request { origin: None, directory_position: Position(0), command: command.clone() };
     log.append(first.id(), ShardId::DIRECTORY, vec![registration]).expect("space in the queue");
-    // The first delivery of the other subscriber is the registration: refusals go only to the
-    // subscriber that appended.
+    // The first delivery to the other subscriber is the registration, because a rejection goes only to the
+    // subscriber that appended the request.
     match read_until(&mut other, "anything is delivered", |delivery| Some(delivery.clone())) {
         Delivery::Committed(batch) => {
             assert_eq!(batch[0].1.proposals[0].command, command);
@@ -451,7 +453,7 @@ pub fn a_full_log_refuses_definitely_and_recovers<F: Factory>(factory: &mut F) {
             .expect("space in the queue");
         appended += 1;
         assert!(appended < 100_000, "the log never filled");
-        // Each request is either committed or refused.
+        // Each request is either committed or rejected.
         read_until(&mut subscriber, "the request has an outcome", |delivery| {
             match delivery {
                 Delivery::Committed(batch) => {
@@ -473,7 +475,7 @@ pub fn a_full_log_refuses_definitely_and_recovers<F: Factory>(factory: &mut F) {
         matches!(delivery, Delivery::ReadOnly(None)).then_some(())
     });
     append_and_wait(&log, &mut subscriber, ShardId(1), 100_000..100_001);
-    // No refused request is in the log, and the stream has no gap.
+    // No rejected request is in the log, and the stream has no gap.
     let mut again = subscribe_to_all(&log);
     let mut seen = Seen::new();
     seen.until(kept.len() + 2, &mut again);

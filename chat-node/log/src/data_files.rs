@@ -1,16 +1,17 @@
-//! Tells the files of a log from others in its data directory, which a node never deletes.
+//! Distinguishes the log's files from other files in the data directory, which a node never deletes.
 
-/// Beginnings of the names of segments, snapshots, chunks and imports. Numbers follow.
+/// File name prefixes of WAL segments, snapshots, history chunks and history imports.
 const PREFIXES: [&str; 4] = ["wal-", "snapshot-", "chunk-", "import-"];
-/// Follows the name of a file until it is complete.
+/// File name suffix of a file that is still being written.
 pub(crate) const TEMPORARY: &str = ".tmp";
-/// Shortest numbers: those of a segment.
+/// Minimum length of the numeric part of a data file name. WAL segment names have exactly this many digits.
 const MIN_DIGITS: usize = 16;
 
-/// Whether a file is a segment, a snapshot, a chunk or an import, complete or not.
-pub fn is_data(file: &str) -> bool {
-    let file = file.strip_suffix(TEMPORARY).unwrap_or(file);
-    PREFIXES.iter().filter_map(|prefix| file.strip_prefix(prefix)).any(|numbers| {
+/// Returns whether `file_name` is that of a WAL segment, snapshot, history chunk or history import. Temporary
+/// files of these kinds also match.
+pub fn is_data(file_name: &str) -> bool {
+    let file_name = file_name.strip_suffix(TEMPORARY).unwrap_or(file_name);
+    PREFIXES.iter().filter_map(|prefix| file_name.strip_prefix(prefix)).any(|numbers| {
         numbers.len() >= MIN_DIGITS && numbers.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
     })
 }

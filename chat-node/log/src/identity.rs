@@ -1,4 +1,4 @@
-//! The identity of a data directory: a small text file that names the room and the member.
+//! The identity file of a data directory: a small text file that records the room name and the member ID.
 
 use std::{fmt, io};
 
@@ -10,45 +10,49 @@ const FILE: &str = "identity";
 const TEMPORARY: &str = "identity.tmp";
 const FIRST_LINE: &str = "chat-node data directory, format 1";
 
-/// Longest room name.
+/// Maximum length of a room name, in bytes.
 pub const MAX_ROOM_BYTES: usize = 253;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub member: MemberId,
-    /// The room that this node serves; a single line.
+    /// Name of the room that this node serves. It must not contain a line break.
     pub room: String,
-    /// Number of channel shards; the directory (shard 0) is not counted.
+    /// Number of channel shards, not counting the directory shard (shard 0).
     pub shards: u16,
-    /// Lineage of the log when the data directory was created.
+    /// The log's lineage when the data directory was created. The lineage is an epoch number that increases
+    /// whenever entries may have been lost.
     pub lineage: Lineage,
-    /// The Raft cluster that this member belongs to; `None` where the log is local to this node.
+    /// The Raft cluster that this member belongs to, or `None` for a single-node log.
     pub cluster: Option<ClusterId>,
-    /// The cluster that this member starts alone at its next start, from the data it holds; `None`
-    /// unless an unsafe recovery was requested.
+    /// ID of the new single-member cluster that this member creates from its own data at its next start.
+    /// `None` unless an unsafe recovery was requested.
     pub successor: Option<ClusterId>,
 }
 
-/// Identifies the Raft cluster of a room. The upper half is 0 for a bootstrapped cluster. For one
-/// that replaced another by unsafe recovery it is the lineage under which the room's logs
-/// continued. The lower half tells clusters apart that were created independently.
+/// Identifies the Raft cluster of a room.
+///
+/// The upper 32 bits are 0 for a bootstrapped cluster. After an unsafe recovery, they hold the new lineage
+/// (epoch) of the room's logs. The lower 32 bits distinguish clusters that were created independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ClusterId(pub u64);
 
 impl ClusterId {
-    /// The ID of a newly bootstrapped cluster.
+    /// Returns the ID for a newly bootstrapped cluster.
     pub fn first(random: u64) -> Self {
         Self(random & u64::from(u32::MAX))
     }
 
-    /// The ID of the cluster that replaces this one when a member recovers alone. Its lineage is
-    /// the current time, as for a store, but always greater than the previous one.
+    /// Returns the ID of the cluster that replaces this one when `member` performs an unsafe recovery.
+    ///
+    /// The new lineage (epoch) is derived from the current time, as in a shared store. It is always greater
+    /// than the previous lineage.
     pub fn after_unsafe_recovery(self, member: MemberId, now_ms: u64) -> Self {
         let lineage = self.lineage().next(now_ms);
         Self(u64::from(lineage.0) << 32 | member.0 & u64::from(u32::MAX))
     }
 
-    /// The lineage of the room's logs when the cluster was created.
+    /// Returns the lineage (epoch) that the room's logs had when the cluster was created.
     pub fn lineage(self) -> Lineage {
         Lineage(u32::try_from(self.0 >> 32).expect("half of the bits are left"))
     }
@@ -89,7 +93,7 @@ pub enum IdentityError {
 }
 
 impl Identity {
-    /// Reads the identity of a data directory; `None` when it has none yet.
+    /// Reads the identity file of a data directory. Returns `None` if the file does not exist.
     pub fn read(disk: &dyn Disk) -> Result<Option<Self>, IdentityError> {
         match disk.read(FILE) {
             Ok(bytes) => Self::decode(&bytes, &disk.location()).map(Some),
@@ -98,7 +102,7 @@ impl Identity {
         }
     }
 
-    /// Writes the identity of a new data directory, or replaces the present one.
+    /// Writes the identity file atomically, replacing any existing one.
     pub fn write(&self, disk: &dyn Disk) -> Result<(), IdentityError> {
         self.try_write(disk).map_err(|source| IdentityError::Io {
             action: "write",
@@ -107,7 +111,7 @@ impl Identity {
         })
     }
 
-    /// Removes the identity of a data directory durably, if it has one.
+    /// Removes the identity file, if it exists, and fsyncs the directory.
     pub fn remove(disk: &dyn Disk) -> io::Result<()> {
         match disk.remove(FILE) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -127,7 +131,7 @@ impl Identity {
         disk.sync_dir()
     }
 
-    /// Rejects a room name or number of shards that is invalid.
+    /// Returns an error if the room name or the number of shards is invalid.
     pub fn check(&self) -> Result<(), IdentityError> {
         if self.room.is_empty() || self.room.len() > MAX_ROOM_BYTES || self.room.contains(['\n', '\r']) {
             return Err(IdentityError::RoomName);
@@ -138,15 +142,16 @@ impl Identity {
         Ok(())
     }
 
-    /// Checks that this data directory belongs to the configured room with the configured shards.
-    /// Member and lineage are not compared: the data directory's own are authoritative.
-    pub fn check_against(&self, wanted: &Self, disk: &dyn Disk) -> Result<(), IdentityError> {
-        if self.room != wanted.room {
-            let (found, wanted) = (self.room.clone(), wanted.room.clone());
+    /// Checks that the room name and the number of shards match the `configured` identity.
+    ///
+    /// The member ID and lineage are not compared, because the stored values are authoritative.
+    pub fn check_against(&self, configured: &Self, disk: &dyn Disk) -> Result<(), IdentityError> {
+        if self.room != configured.room {
+            let (found, wanted) = (self.room.clone(), configured.room.clone());
             return Err(IdentityError::OtherRoom { location: disk.location(), found, wanted });
         }
-        if self.shards != wanted.shards {
-            let (found, wanted) = (self.shards, wanted.shards);
+        if self.shards != configured.shards {
+            let (found, wanted) = (self.shards, configured.shards);
             return Err(IdentityError::OtherShards { location: disk.location(), found, wanted });
         }
         Ok(())

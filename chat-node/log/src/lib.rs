@@ -1,11 +1,16 @@
-//! The log of a chat service: the [`log::Log`] trait and its implementations.
+//! The log of a chat room: the [`log::Log`] trait and its implementations. The rest of a chat node sees only
+//! the trait.
 //!
-//! From the bottom up: a [`disk`], real or simulated; on it the write-ahead log ([`wal`]), the
-//! snapshots ([`snapshot`]) and the [`identity`] of a data directory; on these the synchronous log
-//! of a single node ([`local`]), the [`committer`] that stamps and sorts requests, and the
-//! [`log_thread`] that runs it on a thread. [`shared`] is the log that many nodes share. The rest
-//! of a node sees only the trait. [`restore`] begins a log of any kind with a backup, and
-//! [`chunks`] reads and writes the history next to the snapshots.
+//! The log of a single node has these layers, from the bottom up:
+//!
+//! - [`disk`]: a real or simulated data directory.
+//! - [`wal`], [`snapshot`] and [`identity`]: the write-ahead log, the snapshots and the identity file.
+//! - [`local`]: the synchronous log.
+//! - [`committer`]: assigns sequence numbers to requests and groups them by shard.
+//! - [`log_thread`]: runs the committer on a thread.
+//!
+//! [`shared`] is the log that many nodes share. [`restore`] initializes a log of any kind from a backup.
+//! [`chunks`] reads and writes the message history that is stored alongside the snapshots.
 
 pub mod backoff;
 pub mod chunks;

@@ -1,5 +1,6 @@
-//! The log of a single node: all shards in one write-ahead log on one disk. Synchronous; uses no
-//! thread, no clock and no randomness.
+//! The log of a single node, which stores all shards in one write-ahead log (WAL).
+//!
+//! It is synchronous and uses no threads, clock or randomness.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
@@ -19,12 +20,13 @@ use crate::{
     },
 };
 
-/// The term of all entries of a single-node log; a Raft log starts above it.
+/// The Raft term recorded for all entries of a single-node log. A Raft log starts at a higher term.
 const TERM: u64 = 0;
 
 #[derive(Clone, Debug)]
 pub struct LocalOptions {
-    /// The configured room and shards. Member and lineage are used only for a new data directory.
+    /// The configured room name and number of shards. The member ID and lineage are used only when a new data
+    /// directory is created.
     pub identity: Identity,
     pub segment_bytes: u64,
     pub disk_reserve_bytes: u64,
@@ -54,23 +56,25 @@ pub struct LocalLog {
     wal: Wal,
     batch: Batch,
     snapshots: SnapshotStore,
-    /// The lineage of each shard when its newest snapshot was taken.
+    /// The latest known lineage of each shard. A lineage is an epoch number that increases whenever entries
+    /// may have been lost.
     lineages: BTreeMap<ShardId, Lineage>,
-    /// Size of the last batch that was refused for lack of space.
+    /// Size of the last batch that was rejected because the disk was full.
     refused_bytes: u64,
     _lock: Box<dyn DirectoryLock>,
 }
 
-/// The contents of a data directory when it was opened.
+/// The state recovered from a data directory when the log is opened.
 pub struct Recovered {
     pub identity: Identity,
-    /// Every shard of the room, with its newest snapshot if there is one.
+    /// The latest snapshot of each shard, or `None` for a shard without a snapshot.
     pub snapshots: BTreeMap<ShardId, Option<Snapshot>>,
-    /// All entries that no snapshot covers, in log order. Apply them before anything else, and
-    /// before the log compacts the segments that they are read from.
+    /// The entries that no snapshot covers, in log order.
+    ///
+    /// Apply them first. They are read lazily from WAL segments that compaction may remove.
     pub entries: Entries,
     pub report: RecoveryReport,
-    /// Damaged snapshots that were skipped for older ones.
+    /// Errors of damaged snapshots that were skipped in favor of older snapshots.
     pub skipped_snapshots: Vec<SnapshotError>,
 }
 
@@ -90,7 +94,7 @@ pub enum OpenError {
     Snapshot(#[from] SnapshotError),
     #[error("entry {index} of shard {shard}: {source}")]
     Entry { shard: ShardId, index: Index, source: DecodeError },
-    #[error("entry {index} of shard {shard} has the index {recorded}: the log is damaged")]
+    #[error("entry {index} of shard {shard} is stored with the wrong index {recorded}: the log is damaged")]
     Misnumbered { shard: ShardId, index: Index, recorded: Index },
     #[error(
         "the log of shard {shard} starts at entry {oldest}, but its newest usable snapshot ends at {snapshot}: the \
@@ -109,10 +113,10 @@ pub enum OpenError {
 
 #[derive(Debug, thiserror::Error)]
 pub enum CommitError {
-    /// None of these proposals is in the log, and none ever will be.
+    /// The disk is full. None of the proposals was committed, and none will be.
     #[error("the disk is full: free some space, or give the node a larger volume")]
     Full,
-    /// The outcome of the proposals is unknown; the process must end.
+    /// The WAL failed. The outcome of the proposals is unknown, and the process must exit.
     #[error("{0}")]
     Fatal(#[source] WalError),
 }
@@ -127,8 +131,8 @@ impl From<AppendError> for CommitError {
 }
 
 impl LocalLog {
-    /// Locks the data directory and opens its log, or creates one. Entries are only read when the
-    /// iterator is.
+    /// Locks the data directory and opens its log, creating the log if there is none. The recovered entries
+    /// are read lazily.
     pub fn open(disk: Arc<dyn Disk>, options: &LocalOptions) -> Result<(Self, Recovered), OpenError> {
         let location = disk.location();
         let lock = disk.lock().map_err(|source| match source.kind() {
@@ -152,7 +156,7 @@ impl LocalLog {
         }
         let (wal, report) = Wal::open(Arc::clone(&disk), options.wal(identity.member.0), expect)?;
         if expect == Expect::Nothing {
-            // Last, so that a data directory with an identity always has a log.
+            // The identity is written last, so that a data directory with an identity always has a log.
             identity.write(&*disk)?;
         }
         snapshots.remove_leftovers()?;
@@ -193,7 +197,8 @@ impl LocalLog {
             self.lineages.insert(shard, lineage);
             snapshots.insert(shard, snapshot);
         }
-        // The mark proves where the log ends, so that later damage is not taken for a torn write.
+        // The mark record proves where the log ends, so that later corruption is not mistaken for a torn
+        // write.
         match self.wal.mark() {
             Ok(()) | Err(AppendError::Full) => {}
             Err(AppendError::Fatal(error)) => return Err(error.into()),
@@ -217,7 +222,7 @@ impl LocalLog {
         let Some((oldest, last)) =
             self.wal.group(shard.0).and_then(|group| Some((Index(group.first?), Index(group.last))))
         else {
-            // The segments with its entries were removed, which happens only once a snapshot covers
+            // The segments with the shard's entries were removed, which happens only after a snapshot covers
             // them.
             return match loaded.and_then(|loaded| loaded.skipped_snapshots.first()) {
                 Some(damaged) => Err(OpenError::Gap {
@@ -239,8 +244,10 @@ impl LocalLog {
         Ok(())
     }
 
-    /// Commits each batch as one entry, and returns the entries once all of them are on the disk:
-    /// one write and one sync for all. A shard may occur more than once; a batch must not be empty.
+    /// Commits each batch as one entry, and returns the entries once they are durable.
+    ///
+    /// All batches share one write and one fsync. A shard may occur more than once. A batch must not be
+    /// empty.
     pub fn commit(
         &mut self,
         batches: Vec<(ShardId, Vec<Proposal>)>,
@@ -274,9 +281,10 @@ impl LocalLog {
         Ok(entries)
     }
 
-    /// Begins a new lineage of every shard that has entries, and returns the entries that do so.
-    /// Called once after each opening: nobody can tell whether the disk was restored from a backup,
-    /// and then new events must not be taken for the lost ones.
+    /// Starts a new lineage (epoch) in every non-empty shard, and returns the entries that record it.
+    ///
+    /// Call this once after opening the log. The disk may have been restored from a backup, which cannot be
+    /// detected. The new lineage keeps new events from being mistaken for the lost ones.
     pub fn begin_lineages(&mut self, now_ms: u64) -> Result<Vec<(ShardId, Arc<Entry>)>, CommitError> {
         self.read_lineages().map_err(CommitError::Fatal)?;
         let used = self.lineages.iter().filter(|(shard, _)| self.last(**shard) > Index(0));
@@ -285,11 +293,11 @@ impl LocalLog {
         self.commit(batches, Space::Reserved, now_ms)
     }
 
-    /// Reads which lineages the entries of the log have begun.
+    /// Scans the WAL for entries that start a lineage (epoch), and records the latest lineage of each shard.
     fn read_lineages(&mut self) -> Result<(), WalError> {
         for record in self.wal.reader(self.wal.start()) {
             let record = record?;
-            // Larger ones hold something else.
+            // An entry that starts a lineage is small, so larger entries need not be decoded.
             if record.kind == Kind::Entry
                 && record.payload.len() <= MAX_LINEAGE_BYTES
                 && let Some(begun) =
@@ -302,13 +310,14 @@ impl LocalLog {
         Ok(())
     }
 
-    /// Checks whether there is space again for the batch that was refused last.
+    /// Checks whether the disk has space again for the most recently rejected batch.
     pub fn probe_space(&mut self) -> Result<(), CommitError> {
         Ok(self.wal.probe_space(self.refused_bytes)?)
     }
 
-    /// Writes a mark that proves the end of the log. Called when idle and on an orderly shutdown; a
-    /// full disk is ignored.
+    /// Appends a mark record, which proves to recovery that all earlier records were fsynced.
+    ///
+    /// Called when the log is idle and at graceful shutdown. A full disk is not an error.
     pub fn mark(&mut self) -> Result<(), CommitError> {
         match self.wal.mark() {
             Err(AppendError::Full) | Ok(()) => Ok(()),
@@ -339,19 +348,23 @@ impl LocalLog {
         self.wal.compact(shard.0, index.0)
     }
 
-    /// Keeps the segments from `from` on, whatever snapshots cover, for a reader.
+    /// Keeps the WAL segments from `from` onward for a reader, even if snapshots cover them. `None` releases
+    /// the segments.
     pub fn retain_from(&mut self, from: Option<Cursor>) -> Result<(), WalError> {
         self.wal.retain_from(from.map(|cursor| cursor.sequence))
     }
 
-    /// Entries in log order, except those up to `after`. `from` must not lie behind the first
-    /// wanted entry.
+    /// Returns an iterator over the entries in log order, skipping each shard's entries up to its index in
+    /// `after`.
+    ///
+    /// `from` must be at or before the first entry to return.
     pub fn entries(&self, from: Cursor, after: BTreeMap<ShardId, Index>) -> Entries {
         Entries { reader: self.wal.reader(from), after }
     }
 
-    /// Where to start reading for a subscriber that wants entries from these indexes on, and the
-    /// last entry of each shard to skip.
+    /// Returns the WAL position at which to read each shard's entries from its index in `from` onward.
+    ///
+    /// Also returns the index of the last entry to skip in each shard.
     pub fn cursor_for(
         &self,
         from: &BTreeMap<ShardId, Index>,
@@ -377,17 +390,17 @@ impl LocalLog {
         Ok((cursor, after))
     }
 
-    /// The position of the next entry.
+    /// Returns the WAL position at which the next entry will be written.
     pub fn end(&self) -> Cursor {
         self.wal.end()
     }
 
-    /// The shard whose snapshot would free the oldest segment.
+    /// Returns the shard that needs a snapshot before the oldest WAL segment can be removed, if any.
     pub fn compaction_blocked_by(&self) -> Option<ShardId> {
         self.wal.compaction_blocking_group().map(ShardId)
     }
 
-    /// Sequence of the oldest segment; changes when that segment is removed.
+    /// Returns the sequence number of the oldest WAL segment.
     pub fn oldest_segment(&self) -> u64 {
         self.wal.start().sequence
     }
@@ -400,7 +413,7 @@ impl LocalLog {
         self.wal.bytes()
     }
 
-    /// Size of the newest batch.
+    /// Returns the encoded size of the most recent batch, in bytes.
     pub fn batch_bytes(&self) -> usize {
         self.batch.len()
     }
@@ -417,7 +430,7 @@ impl LocalLog {
         &self.snapshots
     }
 
-    /// Index of a shard's newest entry.
+    /// Returns the index of the shard's last entry, or 0 if the shard is empty.
     pub fn last(&self, shard: ShardId) -> Index {
         Index(self.wal.group(shard.0).map_or(0, |group| group.last))
     }
@@ -439,7 +452,7 @@ impl LocalLog {
     }
 }
 
-/// Why a snapshot was not installed. An error of the log itself is final.
+/// Error from installing a snapshot. A WAL error is fatal.
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {
     #[error(transparent)]
@@ -451,12 +464,13 @@ pub enum InstallError {
 /// Iterates over the entries of all shards in log order.
 pub struct Entries {
     reader: Reader,
-    /// The last entry of each shard to skip.
+    /// Index of the last entry that was returned or is to be skipped, for each shard.
     after: BTreeMap<ShardId, Index>,
 }
 
 impl Entries {
-    /// Where reading would continue, and the last entry of each shard that was read or skipped.
+    /// Returns the WAL position of the next record, and the index of the last entry read or skipped in each
+    /// shard.
     pub fn cursor(&self) -> (Option<Cursor>, &BTreeMap<ShardId, Index>) {
         (self.reader.cursor(), &self.after)
     }

@@ -1,9 +1,9 @@
-//! The log as the rest of a node sees it, wherever it is stored.
+//! The interface between the log and the rest of a chat node, independent of where the log is stored.
 //!
-//! Workers append [`Request`]s and receive [`Delivery`]s, each worker through a [`Subscriber`] of
-//! its own. An append has no direct answer. A committed request comes back in an entry, to every
-//! subscriber; a refused one comes back to the subscriber that appended it. The log itself resends
-//! a request whose outcome is unknown, in order, until it is committed or refused.
+//! Workers append [`Request`]s, and each worker receives [`Delivery`] messages through its own
+//! [`Subscriber`]. An append has no direct response. A committed request is delivered to every subscriber as
+//! part of an entry. A rejected request is returned to the subscriber that appended it. If the outcome of a
+//! request is unknown, the log resends it, in order, until it is committed or rejected.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -21,25 +21,28 @@ use crate::snapshot::{NewSnapshot, Snapshot, SnapshotError};
 pub use crate::subscriber::{Subscriber, SubscriberId};
 
 pub trait Log: Send + Sync {
-    /// The guarantee that a delivered entry has.
+    /// Returns the durability guarantee of delivered entries.
     fn durability(&self) -> Durability;
 
-    /// The data that may be lost although it was acknowledged, and the setting that would change it.
+    /// Returns a warning that says which acknowledged data may be lost, and which setting prevents the loss.
+    /// Returns `None` if there is no such warning.
     fn durability_caveat(&self) -> Option<String> {
         None
     }
 
-    /// Subscribes to everything that happens from now on and to all entries from the given indexes
-    /// on: in order within each shard, without a gap. A shard that `from` does not name starts at
-    /// its oldest kept entry.
+    /// Subscribes to the log, starting at the given index in each shard.
+    ///
+    /// The entries of a shard are delivered in order and without gaps. A shard that is not in `from` starts
+    /// at its oldest retained entry.
     fn subscribe(&self, from: BTreeMap<ShardId, Index>) -> Result<Subscriber, SubscribeError>;
 
-    /// Appends requests to one shard, in order. Cheap: only puts them into a queue. `Err` returns
-    /// all of them; none of them got into the log.
+    /// Queues requests for appending to one shard, in order, without waiting for the commit. On error, none
+    /// of the requests was queued, and the error contains all of them.
     fn append(&self, from: SubscriberId, shard: ShardId, requests: Vec<Request>) -> Result<(), AppendError>;
 
-    /// Like [`Self::append`], which wakes all nodes, but wakes only those that `hint_for` names. A log without hints
-    /// does not call it.
+    /// Like [`Self::append`], but notifies only the nodes that `hint_for` selects instead of all nodes.
+    ///
+    /// An implementation without selective notification does not call `hint_for`.
     fn append_with_hint(
         &self,
         from: SubscriberId,
@@ -50,74 +53,82 @@ pub trait Log: Send + Sync {
         self.append(from, shard, requests)
     }
 
-    /// The last entry of each shard, the directory's first. Unlike the status, it includes the entries for which this
-    /// node got no hint, if the store answers.
+    /// Returns the index of the last entry of each shard, in shard order.
+    ///
+    /// Unlike [`Self::status`], this includes entries that this node has not been notified of, provided that
+    /// the store responds.
     fn ends(&self) -> BoxFuture<'_, Vec<Index>> {
         Box::pin(async { self.status().ends() })
     }
 
-    /// Sets the incarnation with which this node registered; its requests carry it from now on.
-    /// Requests appended earlier are refused as [`Reason::NotRegistered`], except the registration
-    /// itself.
+    /// Sets the node's incarnation, the ID that this run of the process received when it registered.
+    ///
+    /// All later requests carry the incarnation. Earlier requests, except the registration itself, are
+    /// rejected with [`RejectReason::NotRegistered`].
     fn set_incarnation(&self, incarnation: Incarnation);
 
-    /// Tells the feature level that the directory has reached, and that every node therefore supports.
+    /// Notifies the log of the room's current feature level, which every node supports.
     fn set_feature_level(&self, _level: FeatureLevel) {}
 
-    /// Stores a snapshot of a shard, then compacts the entries that it covers. The answer comes
-    /// when the snapshot is durable. After an error the previous snapshot stays in use.
+    /// Stores a snapshot of a shard, then compacts the entries that it covers.
+    ///
+    /// The receiver resolves once the snapshot is durable. After an error, the previous snapshot stays in
+    /// use.
     fn save_snapshot(&self, snapshot: NewSnapshot) -> oneshot::Receiver<Result<Snapshot, SnapshotError>>;
 
     fn status(&self) -> LogStatus;
 
-    /// Whether this node leads, and which nodes are alive. Part of the status, but cheap enough to
-    /// be asked for often.
+    /// Returns whether this node is the leader, and which nodes are alive. Unlike [`Self::status`], this is
+    /// cheap enough to call often.
     fn leadership(&self) -> Leadership;
 
-    /// Accepts no more requests, finishes the accepted ones, and ends. Waits for the disk or the
-    /// store, up to a time limit.
+    /// Stops accepting requests, finishes the accepted requests, and shuts the log down. Blocks on the disk
+    /// or store, up to a timeout.
     fn stop(&self);
 
-    /// Whether the snapshots are this node's task at the moment. Any node may save one.
+    /// Returns whether this node is currently responsible for writing snapshots. Other nodes are still
+    /// allowed to save snapshots.
     fn writes_snapshots(&self) -> bool {
         true
     }
 
-    /// Whether a stopping node should first save snapshots of all shards, so that its next start is
-    /// fast.
+    /// Returns whether the node should snapshot all shards before it shuts down, to speed up its next start.
     fn wants_last_snapshots(&self) -> bool {
         true
     }
 }
 
-/// Entries that became durable together, in log order; those of one shard are in index order.
+/// Entries that became durable together, in log order.
 pub type CommittedBatch = Arc<[(ShardId, Arc<Entry>)]>;
 
 /// A message from the log to a subscriber.
 #[derive(Clone, Debug)]
 pub enum Delivery {
-    /// These entries have the promised durability: they may be acknowledged.
+    /// Entries that are committed and durable, and may be acknowledged to clients.
     Committed(CommittedBatch),
-    /// No hint announced the entries of the next delivery: the timer found them.
+    /// The entries in the next delivery were found by periodic polling, without a notification from the
+    /// writer.
     FoundByTimer,
-    /// The request is not in the log and never will be. Sent only to the subscriber that appended
-    /// it.
+    /// The request was rejected and will never be committed. Sent only to the subscriber that appended it.
     Refused { shard: ShardId, request: Request, reason: Reason },
-    /// It is unknown whether the request is in the log, and may stay unknown for long. The log
-    /// keeps resending it, and it comes back in an entry in the end. Sent once, only to the
-    /// subscriber that appended it.
+    /// The outcome of the request is unknown, and may stay unknown for a long time.
+    ///
+    /// The log keeps resending the request, which is eventually delivered in an entry. Sent once, and only to
+    /// the subscriber that appended the request.
     InDoubt { shard: ShardId, request: Request },
-    /// Why the log refuses requests of clients; `None` when it accepts them, as it does until the
-    /// first message of this kind.
+    /// The log became read-only for the given reason, or writable again (`None`). A log is initially
+    /// writable.
     ReadOnly(Option<Reason>),
-    /// The log is growing because a snapshot of this shard is missing. Sent to every subscriber;
-    /// the one that owns the shard's state answers with [`Log::save_snapshot`].
+    /// The log needs a snapshot of this shard to free space.
+    ///
+    /// Sent to every subscriber. The subscriber that owns the shard's state responds by calling
+    /// [`Log::save_snapshot`].
     SnapshotWanted { shard: ShardId },
-    /// The log failed and will acknowledge nothing more. The process must end with this reason.
+    /// The log has failed and will commit no more entries. The process must exit with this error message.
     Fatal(Arc<str>),
 }
 
-/// Why a request was refused.
+/// The reason why the log rejected a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
     #[error("the disk is full: free some space, or give the node a larger volume")]
@@ -151,7 +162,7 @@ impl Reason {
     }
 }
 
-/// Why an append was refused before it reached the log.
+/// Error returned when requests cannot be queued for appending. Each variant contains the requests.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     #[error(
@@ -165,7 +176,7 @@ pub enum AppendError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubscribeError {
     #[error(
-        "entries of shard {shard} are only kept from {oldest} on, but {wanted} was requested: start from the snapshot"
+        "the oldest retained entry of shard {shard} is {oldest}, but {wanted} was requested: start from the snapshot"
     )]
     Compacted { shard: ShardId, wanted: Index, oldest: Index },
     #[error("shard {shard} ends at entry {last}, but {wanted} was requested")]
@@ -180,21 +191,21 @@ pub enum SubscribeError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogStatus {
     pub shards: BTreeMap<ShardId, ShardLogStatus>,
-    /// Size of the log's files.
+    /// Total size of the log's files, in bytes.
     pub bytes: u64,
-    /// The shard without a recent snapshot that keeps the oldest file from being removed.
+    /// The shard that needs a snapshot before the oldest log file can be removed, if any.
     pub compaction_blocked_by: Option<ShardId>,
     pub read_only: Option<Reason>,
-    /// Whether the disk is nearly full, in a log that takes nothing at all once it is full.
+    /// Whether the disk is nearly full. Set only by logs that cannot accept any write once the disk is full.
     pub is_short_of_space: bool,
     pub leadership: Leadership,
-    /// Monotonic time in milliseconds at which the running disk operation started; `None` when none
-    /// is running.
+    /// Start time of the disk operation in progress, in milliseconds on the monotonic clock. `None` if no
+    /// operation is in progress.
     pub disk_busy_since_ms: Option<u64>,
     pub commits: u64,
-    /// Committed proposals.
+    /// Number of committed proposals.
     pub proposals: u64,
-    /// Requests in the queue.
+    /// Number of requests waiting in the append queue.
     pub waiting: usize,
     pub fatal: Option<Arc<str>>,
 }
@@ -207,10 +218,10 @@ impl LogStatus {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShardLogStatus {
-    /// Oldest entry that a subscription can start from; `last + 1` when none is kept.
+    /// Index of the oldest retained entry, or `last + 1` if no entries are retained.
     pub first: Index,
-    /// Newest entry.
+    /// Index of the last entry.
     pub last: Index,
-    /// Last entry that the newest snapshot covers.
+    /// Index of the last entry that the latest snapshot covers.
     pub snapshot: Index,
 }

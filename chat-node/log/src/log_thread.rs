@@ -1,8 +1,8 @@
-//! Runs the local log on a thread of its own: group commit, subscribers, and a second thread that
-//! writes snapshots.
+//! Runs the local log on a storage thread, which commits requests and delivers entries to subscribers. A
+//! second thread writes snapshots.
 //!
-//! One sync runs at a time; requests that arrive meanwhile form the next batch. A worker's append
-//! is a push into a queue under a short lock; a commit is one message to each subscriber.
+//! Only one fsync runs at a time, and requests that arrive meanwhile form the next batch (group commit). An
+//! append only pushes to a queue under a short lock. A commit sends one message to each subscriber.
 
 use std::{
     collections::BTreeMap,
@@ -34,22 +34,24 @@ use crate::{
 mod queue;
 mod storage;
 
-/// Snapshots that may wait to be written.
+/// Maximum number of snapshots waiting to be written.
 const SNAPSHOT_QUEUE: usize = 8;
 
 /// Limits and intervals of a [`LocalLogHandle`].
 #[derive(Clone, Debug)]
 pub struct HandleOptions {
-    /// Requests that may wait for the log.
+    /// Maximum number of requests in the append queue.
     pub queue_requests: usize,
     pub queue_bytes: usize,
-    /// Bytes of requests in one batch.
+    /// Maximum total size of the requests in one batch, in bytes.
     pub batch_bytes: usize,
-    /// Bytes of entries buffered for a subscriber; it gets the rest from the disk.
+    /// Maximum size of the entries buffered for a subscriber, in bytes. A subscriber that lags further
+    /// catches up from disk.
     pub subscriber_buffer_bytes: usize,
-    /// Idle time after which a mark is written at the end of the log.
+    /// Idle time after which a mark record is appended. The record proves to recovery that all earlier
+    /// records were fsynced.
     pub mark_after: Duration,
-    /// Interval of the checks for free space while the disk is full.
+    /// Interval between checks for free space while the disk is full.
     pub probe_every: Duration,
 }
 
@@ -66,7 +68,7 @@ impl Default for HandleOptions {
     }
 }
 
-/// Called once, from the storage thread, when the log failed; the argument is a readable reason.
+/// Callback that the storage thread calls once, with an error message, if the log fails.
 pub type OnFatal = Box<dyn FnOnce(&str) + Send>;
 
 pub struct LocalLogHandle {
@@ -83,7 +85,7 @@ struct Threads {
 
 type SnapshotJob = (NewSnapshot, oneshot::Sender<Result<Snapshot, SnapshotError>>);
 
-/// State that the threads share.
+/// State shared by the handle, the storage thread and the snapshot thread.
 struct Shared {
     queue: Queue,
     status: Mutex<LogStatus>,
@@ -96,8 +98,9 @@ impl Shared {
 }
 
 impl LocalLogHandle {
-    /// Starts the threads. The entries that were recovered on opening must be applied before, or be
-    /// read through a subscription.
+    /// Starts the storage thread and the snapshot thread.
+    ///
+    /// The caller must apply the recovered entries beforehand, or read them through a subscription.
     pub fn start(
         log: LocalLog,
         clock: Arc<dyn Clock>,
@@ -136,7 +139,7 @@ impl LocalLogHandle {
         Ok(Self { shared, threads: Mutex::new(threads), store })
     }
 
-    /// The store from which snapshots and chunks are read.
+    /// Returns the store from which snapshots and chunks are read.
     pub fn snapshots(&self) -> &SnapshotStore {
         &self.store
     }
@@ -153,8 +156,9 @@ impl Log for LocalLogHandle {
         Durability::LocalFsync
     }
 
-    /// Waits for the storage thread, which takes at most one sync on a healthy disk: call it before
-    /// the workers run.
+    /// Subscribes to the log, blocking until the storage thread responds.
+    ///
+    /// On a healthy disk this takes at most one fsync. Call it before the workers start.
     fn subscribe(&self, from: BTreeMap<ShardId, Index>) -> Result<Subscriber, SubscribeError> {
         let (answer, result) = mpsc::sync_channel(1);
         if !self.shared.queue.push(Item::Subscribe { from, answer }) {
@@ -174,19 +178,19 @@ impl Log for LocalLogHandle {
     }
 
     fn save_snapshot(&self, snapshot: NewSnapshot) -> oneshot::Receiver<Result<Snapshot, SnapshotError>> {
-        let (answer, result) = oneshot::channel();
+        let (reply, result) = oneshot::channel();
         let threads = self.threads.lock().expect("no thread panics while it stops the log");
-        let refused = match &threads.snapshots {
-            None => Some((answer, SnapshotError::Stopped)),
-            Some(jobs) => match jobs.try_send((snapshot, answer)) {
+        let rejected = match &threads.snapshots {
+            None => Some((reply, SnapshotError::Stopped)),
+            Some(jobs) => match jobs.try_send((snapshot, reply)) {
                 Ok(()) => None,
-                Err(TrySendError::Full((_, answer))) => Some((answer, SnapshotError::Busy)),
-                Err(TrySendError::Disconnected((_, answer))) => Some((answer, SnapshotError::Stopped)),
+                Err(TrySendError::Full((_, reply))) => Some((reply, SnapshotError::Busy)),
+                Err(TrySendError::Disconnected((_, reply))) => Some((reply, SnapshotError::Stopped)),
             },
         };
-        if let Some((answer, error)) = refused {
+        if let Some((reply, error)) = rejected {
             // The caller may have dropped the receiver.
-            let _ = answer.send(Err(error));
+            let _ = reply.send(Err(error));
         }
         result
     }
@@ -207,7 +211,7 @@ impl Log for LocalLogHandle {
         drop(snapshots);
         let mut running = running.into_iter();
         if let Some(writer) = running.next() {
-            // The writer first: it passes its last snapshot to the storage thread.
+            // Join the snapshot thread first, because it passes its last snapshot to the storage thread.
             let _ = writer.join();
         }
         self.shared.queue.close();
@@ -218,7 +222,7 @@ impl Log for LocalLogHandle {
     }
 }
 
-/// The second thread: writes snapshots while the log keeps committing.
+/// Runs the snapshot thread, which writes snapshots while the storage thread keeps committing.
 fn write_snapshots(store: &SnapshotStore, shared: &Shared, jobs: &mpsc::Receiver<SnapshotJob>) {
     for (snapshot, answer) in jobs {
         let (shard, given) = (snapshot.meta.shard, snapshot.meta.index);
@@ -230,7 +234,7 @@ fn write_snapshots(store: &SnapshotStore, shared: &Shared, jobs: &mpsc::Receiver
         };
         match saved {
             Ok(saved) => {
-                // If the log has stopped, `answer` is dropped with the item, which tells the
+                // If the log has stopped, the reply channel is dropped with the item, which notifies the
                 // caller.
                 shared.queue.push(Item::Compact { saved, answer });
             }

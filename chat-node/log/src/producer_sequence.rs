@@ -1,6 +1,8 @@
-//! The node's side of its ordered producer streams, one per shard: stamps requests, tracks
-//! proposals whose outcome is unknown, and returns those to resend. Pure; every kind of log uses it
-//! where the requests of all workers come together.
+//! Sequence numbering of a node's proposals, with one ordered stream per shard.
+//!
+//! The [`Producer`] assigns sequence numbers, tracks proposals whose outcome is unknown, and returns the
+//! proposals to resend. It does no I/O. Every log implementation uses it at the point where the requests of
+//! all workers are merged.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +13,7 @@ use chat_entry::{
 
 use crate::{log::Request, subscriber::SubscriberId};
 
-/// The streams of one node to all shards.
+/// Assigns sequence numbers to a node's proposals and tracks those in flight, separately for each shard.
 #[derive(Debug, Default)]
 pub struct Producer {
     incarnation: Option<Incarnation>,
@@ -21,7 +23,8 @@ pub struct Producer {
 #[derive(Debug)]
 struct Stream {
     next: u64,
-    /// Oldest first; sequences without a gap, the last is `next - 1`.
+    /// Uncommitted proposals, oldest first. Their sequence numbers are consecutive and end at
+    /// `next_sequence - 1`.
     in_flight: VecDeque<InFlight>,
 }
 
@@ -38,13 +41,13 @@ pub struct InFlight {
     pub proposal: Proposal,
 }
 
-/// Refuses a request before the node has registered, and returns it.
+/// Error for a request that was appended before the node registered. Contains the request.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("this node is not registered yet")]
 pub struct NotRegistered(pub Box<Request>);
 
-/// The stamp of a proposal that a node makes before it has an incarnation: no sequence; its own
-/// nonce identifies it.
+/// Placeholder producer ID and sequence number for a node's registration, which is proposed before the node
+/// has an ID. The registration is identified by its nonce instead.
 pub const NO_STAMP: Stamp = Stamp { incarnation: Incarnation(0), sequence: 0 };
 
 impl Producer {
@@ -56,10 +59,11 @@ impl Producer {
         self.incarnation
     }
 
-    /// Starts a new incarnation: every stream restarts at 1. Returns what was in flight under the
-    /// previous one. The outcome of those proposals is unknown until entries up to the one that
-    /// ended that incarnation were seen, so they must not simply be stamped again. Setting the same
-    /// incarnation again changes nothing.
+    /// Sets the incarnation (the ID of this run of the node) and restarts all sequence numbers at 1. Does
+    /// nothing if the incarnation is unchanged.
+    ///
+    /// Returns the proposals that were in flight under the previous incarnation. They must not simply be
+    /// resubmitted: their outcome is unknown until the entry that ended that incarnation has been read.
     pub fn set_incarnation(&mut self, incarnation: Incarnation) -> Vec<(ShardId, InFlight)> {
         if self.incarnation == Some(incarnation) {
             return Vec::new();
@@ -71,9 +75,11 @@ impl Producer {
             .collect()
     }
 
-    /// Assigns a request its sequence in the stream of its shard. A registration gets none, since
-    /// it is what gives the node its incarnation, and is not kept in flight: the caller repeats it
-    /// with the same nonce.
+    /// Converts a request to a proposal with the shard's next sequence number, and tracks the proposal as in
+    /// flight.
+    ///
+    /// A node registration gets no sequence number, because the node has no producer ID yet. It is not
+    /// tracked either: the caller retries it with the same nonce.
     pub fn stamp(
         &mut self,
         shard: ShardId,
@@ -95,9 +101,10 @@ impl Producer {
         Ok(proposal)
     }
 
-    /// Records that an entry with this stamp is in the log. Everything earlier in the stream is
-    /// committed too, since the log accepts sequences only in order. Stamps of other nodes and of
-    /// earlier incarnations are ignored.
+    /// Marks the proposal identified by `stamp`, and all earlier proposals to the shard, as committed.
+    ///
+    /// The earlier proposals are committed because the log accepts sequence numbers only in order. Proposals
+    /// of other nodes and of earlier runs of this node are ignored.
     pub fn mark_committed(&mut self, shard: ShardId, stamp: Stamp) {
         if Some(stamp.incarnation) != self.incarnation {
             return;
@@ -108,23 +115,25 @@ impl Producer {
         }
     }
 
-    /// Removes all proposals of a shard from `sequence` on, the newest of those in flight, and
-    /// returns them; their sequences are reused. Only for proposals of which **none** can still get
-    /// into the log. A refused proposal does not qualify while later ones are in flight: those
-    /// could still arrive under sequences that were reused.
+    /// Removes and returns the shard's in-flight proposals from `sequence` onward. Their sequence numbers
+    /// will be reused.
+    ///
+    /// Call this only if **none** of these proposals can still be committed. One rejection is not enough
+    /// while later proposals are in flight, because they could still arrive with reused sequence numbers.
     pub fn roll_back(&mut self, shard: ShardId, sequence: u64) -> Vec<InFlight> {
         let Some(stream) = self.streams.get_mut(&shard) else { return Vec::new() };
         let keep = stream.in_flight.partition_point(|open| open.proposal.producer.sequence < sequence);
-        let back: Vec<_> = stream.in_flight.split_off(keep).into();
-        if let Some(first) = back.first() {
+        let removed: Vec<_> = stream.in_flight.split_off(keep).into();
+        if let Some(first) = removed.first() {
             stream.next = first.proposal.producer.sequence;
         }
-        back
+        removed
     }
 
-    /// The proposals to resend, oldest first, after an append with an unknown result or after a gap
-    /// that a shard reported: the stream from its oldest uncommitted proposal on. A duplicate is
-    /// harmless, a gap is not.
+    /// Returns the shard's uncommitted proposals, oldest first.
+    ///
+    /// All of them must be resent after an append with an unknown outcome, or after the shard reported a
+    /// sequence gap. Duplicates are harmless, but gaps are not.
     pub fn resend(&self, shard: ShardId) -> impl Iterator<Item = &InFlight> {
         self.streams.get(&shard).into_iter().flat_map(|stream| &stream.in_flight)
     }

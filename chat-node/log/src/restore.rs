@@ -1,7 +1,7 @@
-//! Begins a new log with the state of a backup, in a data directory or in a store.
+//! Initializes a new log from a backup, in a data directory or in a shared store.
 //!
-//! The state becomes the snapshot of entry 1 of each shard. What is written last makes the room: before that, no
-//! node starts with it, and the restore can be repeated.
+//! The state of each shard becomes a snapshot at index 1. The last write completes the restore. Until then,
+//! no node starts with the data, and the restore can be repeated.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -24,23 +24,24 @@ use crate::{
     wal::{AppendError, Batch, Expect, Group, Kind, Space, Wal, WalError, WalOptions},
 };
 
-/// The entry that the snapshots of a restored room cover.
+/// Log index of the snapshots that a restore writes.
 pub const RESTORED_INDEX: Index = Index(1);
 
-/// A file that exists while a data directory is being restored.
+/// Name of the marker file that exists while a data directory is being restored.
 const RESTORING: &str = "restoring";
 
-/// Bytes of entries that are read at a time to see whether a store holds a room.
+/// Number of bytes of entries to read per request when checking whether a store contains a room.
 const PROBE_BYTES: usize = 64 << 10;
-/// Time for which a store that was opened may be unavailable.
+/// How long operations on an unavailable store are retried.
 const PATIENCE: Duration = Duration::from_secs(30);
 const RETRY_EVERY: Duration = Duration::from_millis(50);
 
-/// The content of a data directory or a store.
+/// The kind of data that a data directory or shared store contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
     Nothing,
-    /// A backup or a part of one, which no node has used. Its restore may have been interrupted at any moment.
+    /// A fully or partially restored backup that no node has used yet. The restore may have been interrupted
+    /// at any point.
     Backup,
     Room,
 }
@@ -63,15 +64,16 @@ pub enum RestoreError {
     Chunk(#[from] ChunkError),
 }
 
-/// The content of a new log.
+/// The snapshots and history chunks from which a log is restored.
 pub struct Restored<'a> {
-    /// The directory's first.
+    /// The snapshot of each shard, starting with the directory shard.
     pub snapshots: &'a [NewSnapshot],
-    /// Their kept chunks, which are too large to be in memory together.
+    /// The history chunks that the snapshots reference. They are streamed, because they may not all fit in
+    /// memory.
     pub chunks: mpsc::Receiver<(ShardId, NewChunk)>,
 }
 
-/// The caller has locked the disk.
+/// Returns what kind of data a data directory contains. The caller must hold the directory lock.
 pub fn content_of_disk(disk: &Arc<dyn Disk>) -> Result<Content, RestoreError> {
     let files = disk.list().map_err(io_error(&**disk))?;
     Ok(match Identity::read(&**disk)? {
@@ -83,18 +85,22 @@ pub fn content_of_disk(disk: &Arc<dyn Disk>) -> Result<Content, RestoreError> {
     })
 }
 
-/// Whether the log has nothing but what [`write_disk`] writes.
+/// Returns whether the log contains only what [`restore_to_disk`] writes, which means that no node has used
+/// it.
 fn is_unused(disk: &Arc<dyn Disk>, identity: &Identity) -> bool {
     let is_as_restored =
         |group: &Group| group.first.is_none() && group.purged.is_some() && group.last == RESTORED_INDEX.0;
-    identity.cluster.is_none()
-        && Wal::open(Arc::clone(disk), WalOptions::new(identity.member.0), Expect::Log).is_ok_and(
-            |(wal, _)| (0..=identity.shards).all(|shard| wal.group(shard).is_some_and(is_as_restored)),
-        )
+    if identity.cluster.is_some() {
+        return false;
+    }
+    let options = WalOptions::new(identity.member.0);
+    let Ok((wal, _)) = Wal::open(Arc::clone(disk), options, Expect::Log) else { return false };
+    (0..=identity.shards).all(|shard| wal.group(shard).is_some_and(is_as_restored))
 }
 
-/// Writes the data directory of a node without a cluster, which can also bootstrap one. The caller has locked the
-/// disk, and found no room on it.
+/// Restores a backup into the data directory of a single node, which can later bootstrap a Raft cluster.
+///
+/// The caller must hold the directory lock, and must have checked that the directory contains no room.
 pub fn write_disk(
     disk: &Arc<dyn Disk>,
     identity: &Identity,
@@ -108,7 +114,8 @@ pub fn write_disk(
         let has_space = disk.free_bytes().is_ok_and(|free| free > chunk.bytes.len() as u64);
         Chunks::write(&store, shard, chunk).map_err(|error| if has_space { error.into() } else { full() })?;
     }
-    // The log begins behind the snapshots. If it had an entry in their place, Raft would send new members that.
+    // The log starts after the snapshots. If it had an entry at their index, Raft would send that entry to
+    // new members instead of the snapshot.
     let mut purges = Batch::default();
     for snapshot in snapshots {
         store.save(snapshot).map_err(|error| match error {
@@ -126,7 +133,7 @@ pub fn write_disk(
     disk.remove(RESTORING).and_then(|()| disk.sync_dir()).map_err(io_error(&**disk))
 }
 
-/// Marks the directory, and removes what an earlier attempt has left.
+/// Creates the restore marker file, and removes the files that an earlier restore attempt left behind.
 fn begin(disk: &dyn Disk) -> io::Result<()> {
     match disk.create(RESTORING) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
@@ -144,7 +151,10 @@ fn io_error(disk: &dyn Disk) -> impl FnOnce(io::Error) -> RestoreError {
     |source| RestoreError::Io { location, source }
 }
 
-/// Whether [`content_of_store`] has to be asked before a node may use the store. Seldom true of a room.
+/// Returns whether the snapshots may come from an incomplete restore. This is rarely true for a room that is
+/// in use.
+///
+/// If so, the caller must check the store with [`inspect_store`] before a node uses it.
 pub fn may_be_part_of_backup(snapshots: &Snapshots) -> bool {
     let is_restored = |(shard, (snapshot, _)): (&ShardId, &(Snapshot, _))| {
         !shard.is_directory() && snapshot.meta.index == RESTORED_INDEX
@@ -152,13 +162,15 @@ pub fn may_be_part_of_backup(snapshots: &Snapshots) -> bool {
     !snapshots.of.is_empty() && snapshots.of.iter().all(is_restored)
 }
 
-/// Runs the store's reader meanwhile, so the store must be opened again for any other use.
+/// Returns what kind of data a shared store contains.
+///
+/// This runs the store's reader, so the store must be reopened before any other use.
 pub async fn content_of_store<S: Store>(opened: &Opened<S>) -> Result<Content, StoreError> {
     let Opened { store, extents, snapshots } = opened;
     if snapshots.of.values().any(|(snapshot, _)| snapshot.meta.index != RESTORED_INDEX) {
         return Ok(Content::Room);
     }
-    // A room begins with the registration of a node. Before that, the store may have begun lineages.
+    // A room's log starts with the registration of a node. Only entries that start a lineage can precede it.
     let probing = async {
         let mut read = extents[0].snapshot;
         while read < extents[0].last {
@@ -178,30 +190,35 @@ fn only_begins_lineage(entry: &StoredEntry) -> bool {
     decoded.is_ok_and(|entry| entry.proposals.len() == 1 && lineage_begun(&entry.proposals).is_some())
 }
 
-/// Writes the snapshots that a store without a room lacks, that of the directory last.
+/// Restores a backup into a shared store that contains no room.
+///
+/// Shards that already have a snapshot are skipped. The snapshot of the directory shard is written last.
 pub async fn write_store<S: Store + ChunkStore>(
     opened: &Opened<S>,
     Restored { snapshots, mut chunks }: Restored<'_>,
 ) -> Result<(), RestoreError> {
     let Opened { store, extents: _, snapshots: present } = opened;
     let writing = async {
-        // No snapshot can cover more entries than there are. This one has no effect, however often it is appended.
-        let nothing: Arc<[u8]> = Entry::encode_proposals(&[Proposal::begins_lineage(Lineage(0))]).into();
-        let lacking =
+        // A snapshot cannot cover more entries than exist, so append a no-op entry. Appending it repeatedly
+        // is harmless.
+        let no_op: Arc<[u8]> = Entry::encode_proposals(&[Proposal::begins_lineage(Lineage(0))]).into();
+        let missing =
             || snapshots.iter().rev().filter(|snapshot| !present.of.contains_key(&snapshot.meta.shard));
-        for snapshot in lacking() {
-            patiently(|| store.append(snapshot.meta.shard, Arc::clone(&nothing))).await?;
+        for snapshot in missing() {
+            patiently(|| store.append(snapshot.meta.shard, Arc::clone(&no_op))).await?;
         }
-        let (mut unsaved, mut last) = (Vec::from_iter(lacking()), None);
+        let mut unsaved = Vec::from_iter(missing());
+        let mut previous_shard = None;
         while let Some((shard, chunk)) = chunks.recv().await {
-            // Chunks without a snapshot expire in some stores, and a repeated restore need not write these again.
-            let complete = last.replace(shard).filter(|last| *last != shard);
+            // Save a shard's snapshot as soon as its chunks are written. Unreferenced chunks expire in some
+            // stores, and a repeated restore can then skip the shard.
+            let complete = previous_shard.replace(shard).filter(|previous| *previous != shard);
             if let Some(at) = unsaved.iter().position(|snapshot| Some(snapshot.meta.shard) == complete) {
                 save(store, unsaved.remove(at)).await?;
             }
             if !present.of.contains_key(&shard) {
-                let is_passing = |error: &ChunkError| matches!(error, ChunkError::Unavailable(_));
-                retry(is_passing, || store.write_chunk(shard, chunk.clone())).await?;
+                let is_transient = |error: &ChunkError| matches!(error, ChunkError::Unavailable(_));
+                retry(is_transient, || store.write_chunk(shard, chunk.clone())).await?;
             }
         }
         for snapshot in unsaved {
@@ -213,15 +230,17 @@ pub async fn write_store<S: Store + ChunkStore>(
 }
 
 async fn save(store: &impl Store, snapshot: &NewSnapshot) -> Result<(), SnapshotError> {
-    let is_passing = |error: &SnapshotError| matches!(error, SnapshotError::Store { .. });
-    match retry(is_passing, || store.save(snapshot.clone())).await {
-        // Only the answer to an earlier attempt was lost.
+    let is_transient = |error: &SnapshotError| matches!(error, SnapshotError::Store { .. });
+    match retry(is_transient, || store.save(snapshot.clone())).await {
+        // An earlier attempt succeeded, but its response was lost.
         Err(SnapshotError::NotNewer { given, present, .. }) if given == present => Ok(()),
         saved => saved.map(drop),
     }
 }
 
-/// Some stores answer only when their reader has verified the history, and has read each new entry.
+/// Runs `work` while polling the store's reader concurrently.
+///
+/// Some stores respond only after their reader has verified the log and read each new entry.
 async fn while_reading<S: Store, T, E: From<StoreError>>(
     opened: &Opened<S>,
     work: impl Future<Output = Result<T, E>>,
@@ -243,22 +262,22 @@ async fn while_reading<S: Store, T, E: From<StoreError>>(
 }
 
 async fn patiently<T, F: Future<Output = Result<T, StoreError>>>(
-    ask: impl Fn() -> F,
+    operation: impl Fn() -> F,
 ) -> Result<T, StoreError> {
-    retry(|error| matches!(error, StoreError::Unavailable(_)), ask).await
+    retry(|error| matches!(error, StoreError::Unavailable(_)), operation).await
 }
 
 async fn retry<T, E, F: Future<Output = Result<T, E>>>(
-    is_passing: impl Fn(&E) -> bool,
-    ask: impl Fn() -> F,
+    is_transient: impl Fn(&E) -> bool,
+    operation: impl Fn() -> F,
 ) -> Result<T, E> {
     let deadline = time::Instant::now() + PATIENCE;
     loop {
-        match ask().await {
-            Err(error) if is_passing(&error) && time::Instant::now() < deadline => {
+        match operation().await {
+            Err(error) if is_transient(&error) && time::Instant::now() < deadline => {
                 time::sleep(RETRY_EVERY).await;
             }
-            answer => return answer,
+            result => return result,
         }
     }
 }

@@ -1,19 +1,20 @@
-//! A log in a shared store: many nodes append to it and read it, and no node owns it.
+//! A log in a shared store. Many nodes append to it and read it, and no node owns it.
 //!
-//! [`append_pipeline`] decides what a node appends next, without any I/O: one append in flight per
-//! shard; all requests that wait meanwhile go into the next. [`log`] is the node's complete logic:
-//! how it handles the store's answers and what it sends to its workers. [`store`] is the trait that
-//! a store implements. [`leader_election`] determines which nodes are alive and which one leads.
-//! [`log_thread`] runs all of it on a thread and implements [`Log`](crate::log::Log) for the rest
-//! of the node. [`reading`] decides when the node reads.
+//! - [`append_pipeline`] decides what a node appends next, without I/O. Each shard has one append in flight,
+//!   and the requests that arrive meanwhile form the next append.
+//! - [`log`] contains the node's logic: how it handles the store's responses and what it sends to its
+//!   workers.
+//! - [`store`] defines the trait that a store implements.
+//! - [`leader_election`] determines which nodes are alive and which node is the leader.
+//! - [`log_thread`] runs all of this on a thread and implements [`Log`](crate::log::Log).
+//! - [`reading`] decides when the node reads from the store.
 //!
-//! A node reads its own entries back from the store like those of all other nodes, so there is only
-//! one order and one way to the workers.
+//! A node reads its own entries back from the store like those of any other node. All entries thus reach the
+//! workers in one order and by one code path.
 //!
-//! No entry is ever skipped. If one is missing, or the store no longer has the last entry that this
-//! node read, the process ends and starts again from the newest snapshot; its clients resume on
-//! other nodes. Recovery within the running process would save about a second, but would be a
-//! second way to start.
+//! No entry is ever skipped. If an entry is missing, or the store has lost the last entry that this node
+//! read, the process exits and restarts from the latest snapshot. Its clients resume on other nodes.
+//! Recovering within the process would save about a second, but would require a second startup path.
 
 pub mod append_pipeline;
 pub mod failure_detector;

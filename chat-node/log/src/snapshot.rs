@@ -1,10 +1,11 @@
-//! Snapshots of shards, and the history chunks that they refer to.
+//! Snapshots of shards, and the history chunks that they reference.
 //!
-//! A snapshot is one file that gets its final name, by a rename, once it is durable. The text of
-//! old messages is in chunk files, which are written once; snapshots refer to them by name and CRC.
-//! Saving a snapshot removes the chunks that no kept snapshot refers to.
+//! A snapshot is one file, which is renamed to its final name once it is durable. The text of old messages is
+//! stored in immutable chunk files, which snapshots reference by name and CRC. Saving a snapshot removes the
+//! chunks that no retained snapshot references.
 //!
-//! From feature level 5 on, the first chunk is a catalog of the others, and a node starts without reading those.
+//! From feature level 5 on, the first chunk is a catalog of the other chunks. A node reads only the catalog
+//! at startup.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,10 +31,10 @@ pub use format::{
 /// Number of snapshots kept per shard.
 pub const SNAPSHOTS_PER_SHARD: usize = 2;
 
-/// Bytes written between two syncs, so that concurrent syncs of the log stay short.
+/// Number of bytes written to a file between two fsyncs. The limit keeps concurrent fsyncs of the WAL short.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Largest state that is decoded: a corrupt length must not take all memory.
+/// Maximum size of a snapshot's state when decoding. The limit keeps a corrupt length from exhausting memory.
 pub const MAX_STATE_BYTES: u64 = 4 << 30;
 
 /// The shard and log position that a snapshot covers.
@@ -41,13 +42,14 @@ pub const MAX_STATE_BYTES: u64 = 4 << 30;
 pub struct SnapshotMeta {
     pub shard: ShardId,
     pub lineage: Lineage,
-    /// The last entry that it covers.
+    /// Index of the last log entry that the snapshot covers.
     pub index: Index,
-    /// The last event that it covers.
+    /// Position of the last event that the snapshot covers.
     pub position: Position,
 }
 
-/// A history chunk to be stored: the events of a range of positions, encoded by the state machine.
+/// A chunk of message history that has not been stored yet. It contains the encoded events from position
+/// `first` to `last`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewChunk {
     pub first: Position,
@@ -72,18 +74,22 @@ pub struct ChunkRef {
 }
 
 impl ChunkRef {
-    /// No message has position 0, so a catalog is the first chunk of its snapshot.
+    /// Returns whether this chunk is a catalog, which lists the other chunks of its snapshot.
+    ///
+    /// A catalog starts at position 0, which no message has, so it sorts first.
     pub fn is_catalog(&self) -> bool {
         self.first == Position(0)
     }
 
-    /// Identifies it within its shard: in stores, and in messages.
+    /// Returns the name that identifies the chunk within its shard. It is used in shared stores and in error
+    /// messages.
     pub fn name(&self) -> String {
         format!("chunk-{}-{}-{:08x}", self.first, self.last, self.crc)
     }
 }
 
-/// Of the chunks of a snapshot, those without which no node can start from it.
+/// Returns the chunks that a node needs to start from a snapshot: only the catalog if there is one, otherwise
+/// all chunks.
 pub fn chunks_for_start(chunks: &[ChunkRef]) -> &[ChunkRef] {
     if chunks.first().is_some_and(ChunkRef::is_catalog) { &chunks[..1] } else { chunks }
 }
@@ -93,16 +99,16 @@ pub fn chunks_for_start(chunks: &[ChunkRef]) -> &[ChunkRef] {
 pub struct NewSnapshot {
     pub meta: SnapshotMeta,
     pub state: Vec<u8>,
-    /// Its chunks that are stored already.
+    /// Chunks of the snapshot that are already stored.
     pub kept_chunks: Vec<ChunkRef>,
     pub new_chunks: Vec<NewChunk>,
-    /// Data that the log implementation needs to find the snapshot's place in its own log, in its
-    /// own encoding; empty where the index is enough.
+    /// Opaque metadata that the log implementation needs to locate the snapshot in its log. Empty if the
+    /// index is sufficient.
     pub place: Vec<u8>,
 }
 
 impl NewSnapshot {
-    /// A snapshot without chunks, for which the index is enough as a place.
+    /// Creates a snapshot without chunks or log metadata.
     pub fn new(meta: SnapshotMeta, state: Vec<u8>) -> Self {
         Self { meta, state, kept_chunks: Vec::new(), new_chunks: Vec::new(), place: Vec::new() }
     }
@@ -112,11 +118,12 @@ impl NewSnapshot {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     pub meta: SnapshotMeta,
-    /// Empty in the answer to a save, since the caller has it.
+    /// The encoded state machine. Empty in the result of a save, because the caller already has the state.
     pub state: Vec<u8>,
-    /// Ordered by position.
+    /// The history chunks that the snapshot references, ordered by position.
     pub chunks: Vec<ChunkRef>,
-    /// As in [`NewSnapshot`].
+    /// Opaque metadata that the log implementation needs to locate the snapshot in its log. Empty if the
+    /// index is sufficient.
     pub place: Vec<u8>,
 }
 
@@ -148,7 +155,7 @@ pub enum SnapshotError {
     MissingIdentity { file: String },
     #[error("cannot save a snapshot to the store at {place}: {reason}")]
     Store { place: String, reason: String },
-    #[error("the snapshot drops history of shard {shard} that this node has to keep after all")]
+    #[error("the snapshot would drop history of shard {shard} that this node must retain")]
     DropsNeededHistory { shard: ShardId },
     #[error("too many snapshots are waiting to be stored: the disk is too slow")]
     Busy,
@@ -164,20 +171,22 @@ pub struct SnapshotStore {
     suspects: Arc<Mutex<BTreeSet<(ShardId, ChunkRef)>>>,
 }
 
-/// The chunks of a snapshot that another node is sending. They stay, although no snapshot here refers to them yet.
+/// A snapshot that a peer is sending. Its chunk files are retained although no local snapshot references them
+/// yet.
 ///
-/// Saving a snapshot locks them: it must not remove what another one, which has yet to get its name, refers to.
+/// The mutex around this value also serializes the shard's snapshot saves. Otherwise one save could remove
+/// chunks that a concurrent save references.
 #[derive(Default)]
 struct Expected {
     index: Index,
     files: BTreeSet<String>,
 }
 
-/// The newest usable snapshot of a shard.
+/// The result of loading a shard's latest undamaged snapshot.
 #[derive(Debug)]
 pub struct Loaded {
     pub snapshot: Snapshot,
-    /// Newer snapshots that were skipped, and why.
+    /// Errors of the newer snapshots that were skipped because they are damaged.
     pub skipped_snapshots: Vec<SnapshotError>,
 }
 
@@ -205,7 +214,7 @@ impl SnapshotStore {
         let expected = self.expected(new.meta.shard);
         let mut expected = self.lock(&expected);
         if new.meta.index >= expected.index {
-            // The transfer was given up, or is of no use any more.
+            // The transfer was abandoned, or this snapshot makes it obsolete.
             expected.files.clear();
         }
         self.save_next_to(new, &expected)
@@ -213,7 +222,7 @@ impl SnapshotStore {
 
     fn save_next_to(&self, new: &NewSnapshot, expected: &Expected) -> Result<Snapshot, SnapshotError> {
         let shard = new.meta.shard;
-        // Once: a long history has thousands of files.
+        // List the files only once, because a long history has thousands of them.
         let files = self.files()?;
         if let Some(present) = indexes(&files, shard).first().filter(|present| **present >= new.meta.index) {
             return Err(SnapshotError::NotNewer { shard, given: new.meta.index, present: *present });
@@ -228,7 +237,7 @@ impl SnapshotStore {
         self.write(shard, &format::snapshot_name(shard, new.meta.index), &[&start, &new.state])?;
         #[cfg(feature = "mutations")]
         if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::SnapshotsOverlap) {
-            // Also the chunks that have arrived meanwhile.
+            // Also remove the chunks that have arrived meanwhile.
             let arrived = self.files()?.into_iter().filter(|(name, _)| format::is_chunk_of(name, shard));
             self.remove_unneeded(
                 shard,
@@ -241,14 +250,16 @@ impl SnapshotStore {
         Ok(Snapshot { meta: new.meta, state: Vec::new(), chunks, place: new.place.clone() })
     }
 
-    /// Another node will send a snapshot, which needs these chunks. They stay until it is received, or others are expected.
+    /// Registers a snapshot that a peer is about to send, and protects its chunks from removal.
+    ///
+    /// The protection lasts until the snapshot is received or another snapshot is registered.
     pub fn expect(&self, shard: ShardId, index: Index, chunks: impl Iterator<Item = ChunkRef>) {
         let expected = self.expected(shard);
         let files = chunks.map(|chunk| format::chunk_name(shard, &chunk)).collect();
         *self.lock(&expected) = Expected { index, files };
     }
 
-    /// The chunks that are not on the disk with their full length.
+    /// Returns those of `chunks` whose file is missing or has the wrong length.
     pub fn absent(&self, shard: ShardId, chunks: &[ChunkRef]) -> Result<Vec<ChunkRef>, SnapshotError> {
         let files = self.files()?;
         let is_absent =
@@ -256,7 +267,7 @@ impl SnapshotStore {
         Ok(chunks.iter().filter(is_absent).copied().collect())
     }
 
-    /// Stores a chunk received from another node; its snapshot follows.
+    /// Verifies and stores a chunk that a peer sent ahead of its snapshot.
     pub fn receive_chunk(
         &self,
         shard: ShardId,
@@ -273,7 +284,7 @@ impl SnapshotStore {
         self.write_chunk(shard, &NewChunk { first: chunk.first, last: chunk.last, bytes }).map(drop)
     }
 
-    /// Stores a snapshot received from another node; its chunks must have been received before.
+    /// Stores a snapshot received from a peer. Its chunks must already be stored.
     pub fn receive(&self, snapshot: Snapshot) -> Result<(), SnapshotError> {
         let new = NewSnapshot {
             meta: snapshot.meta,
@@ -288,7 +299,7 @@ impl SnapshotStore {
         self.save_next_to(&new, &expected).map(drop)
     }
 
-    /// Loads the newest undamaged snapshot of a shard; `None` when the shard has none.
+    /// Loads the latest undamaged snapshot of a shard. Returns `None` if the shard has no snapshots.
     pub fn load(&self, shard: ShardId) -> Result<Option<Loaded>, SnapshotError> {
         let mut skipped_snapshots = Vec::new();
         for index in indexes(&self.files()?, shard) {
@@ -304,10 +315,12 @@ impl SnapshotStore {
         }
     }
 
-    /// Removes the snapshots that are newer than the one in use: all of them are damaged, and the
-    /// log covers their entries.
-    pub fn remove_newer(&self, shard: ShardId, used: Index) -> Result<(), SnapshotError> {
-        for index in indexes(&self.files()?, shard).into_iter().filter(|index| *index > used) {
+    /// Removes the shard's snapshots with an index above `loaded_index`.
+    ///
+    /// Called after recovery skipped these snapshots as damaged. The log still contains the entries that they
+    /// covered.
+    pub fn remove_newer(&self, shard: ShardId, loaded_index: Index) -> Result<(), SnapshotError> {
+        for index in indexes(&self.files()?, shard).into_iter().filter(|index| *index > loaded_index) {
             self.remove(&format::snapshot_name(shard, index))?;
         }
         Ok(())
@@ -323,7 +336,8 @@ impl SnapshotStore {
         Ok(bytes)
     }
 
-    /// Rejects snapshots in a data directory that has no identity and so should have none.
+    /// Returns an error if the data directory contains any snapshot. Used for a directory without an identity
+    /// file, which must not have snapshots.
     pub fn reject_foreign_snapshots(&self) -> Result<(), SnapshotError> {
         match self.files()?.into_keys().find(|name| format::parse_snapshot_name(name).is_some()) {
             None => Ok(()),
@@ -345,10 +359,11 @@ impl SnapshotStore {
         let damaged = |what| SnapshotError::Damaged { file: file.clone(), what };
         let snapshot = format::decode(&bytes).map_err(damaged)?;
         if snapshot.meta.shard != shard || snapshot.meta.index != index {
-            return Err(damaged("it belongs to another shard or entry than its name says"));
+            return Err(damaged("its shard or index does not match its file name"));
         }
         match snapshot.chunks.first().filter(|first| first.is_catalog()) {
-            // The previous snapshot has a catalog of its own. Other damage can be repaired in a running node.
+            // Verify only the catalog: if it is damaged, the previous snapshot with its own catalog is used.
+            // Other chunks can be repaired while the node runs.
             Some(catalog) => {
                 check_chunks(&self.files()?, shard, &[*catalog])?;
                 self.read_chunk(shard, catalog)?;
@@ -413,8 +428,10 @@ impl SnapshotStore {
         self.disk.sync_dir()
     }
 
-    /// Of the `files` from before a new snapshot with these chunks: removes old snapshots, and the chunks that neither
-    /// the kept ones, an expected one nor an import refers to.
+    /// Removes old snapshots and unreferenced chunks after a new snapshot was saved.
+    ///
+    /// `files` is the directory listing from before the save, and `chunks` are the new snapshot's chunks. A
+    /// chunk is also kept if a retained snapshot, an incoming snapshot or a history import references it.
     fn remove_unneeded(
         &self,
         shard: ShardId,
@@ -438,13 +455,15 @@ impl SnapshotStore {
         let referenced: BTreeSet<_> =
             referenced.iter().map(|chunk| format::chunk_name(shard, chunk)).collect();
         let is_needed = |name: &String| referenced.contains(name) || expected.files.contains(name);
-        let mut unneeded = files.keys().filter(|name| format::is_chunk_of(name, shard) && !is_needed(name));
-        unneeded.try_for_each(|name| self.remove(name))
+        for name in files.keys().filter(|name| format::is_chunk_of(name, shard) && !is_needed(name)) {
+            self.remove(name)?;
+        }
+        Ok(())
     }
 
     fn remove(&self, name: &str) -> Result<(), SnapshotError> {
         match self.disk.remove(name) {
-            // A compaction that fails removes its own chunks.
+            // The file may already be gone, because a failed compaction removes its own chunks.
             Err(source) if source.kind() != io::ErrorKind::NotFound => Err(io_error("remove", name, source)),
             _ => Ok(()),
         }
@@ -456,16 +475,17 @@ impl SnapshotStore {
     }
 }
 
-/// The lengths of the files in the data directory.
+/// The length of each file in the data directory, by file name.
 type Files = BTreeMap<String, u64>;
 
-/// Indexes of a shard's snapshots, newest first.
+/// Returns the log indexes of a shard's snapshots, in descending order.
 fn indexes(files: &Files, shard: ShardId) -> Vec<Index> {
     let snapshots = files.keys().rev().filter_map(|name| format::parse_snapshot_name(name));
     snapshots.filter(|(of, _)| *of == shard).map(|(_, index)| index).collect()
 }
 
-/// Checksums are only verified when a chunk is read.
+/// Checks that each chunk's file exists and has the expected length. Checksums are verified only when a chunk
+/// is read.
 fn check_chunks(files: &Files, shard: ShardId, chunks: &[ChunkRef]) -> Result<(), SnapshotError> {
     chunks.iter().try_for_each(|chunk| {
         let file = format::chunk_name(shard, chunk);

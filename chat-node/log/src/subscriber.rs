@@ -12,18 +12,17 @@ use tokio::sync::mpsc;
 
 use crate::log::Delivery;
 
-/// Bytes read from the disk or the store at a time for a subscriber that lags.
+/// Number of bytes to read at a time from the disk or store for a lagging subscriber.
 pub(crate) const CATCH_UP_BYTES: usize = 1 << 20;
 
-/// Identifies a subscriber of a log; never reused.
+/// Identifies a subscriber of a log. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SubscriberId(pub u64);
 
-/// The receiving end of a subscription. Dropping it ends the subscription.
+/// The receiving end of a log subscription. Dropping it cancels the subscription.
 ///
-/// The log buffers a limited number of bytes for each subscriber. A slower subscriber gets the
-/// remaining entries from the disk once it has read its buffer: it misses nothing, and nobody waits
-/// for it.
+/// The log buffers a limited number of bytes for each subscriber. A subscriber that lags further catches up
+/// from disk after it has drained its buffer. It thus misses no entries and never blocks the log.
 #[derive(Debug)]
 pub struct Subscriber {
     id: SubscriberId,
@@ -31,11 +30,12 @@ pub struct Subscriber {
     backlog: Arc<Backlog>,
 }
 
-/// Size of what waits in the channel, shared by both ends. The channel itself is unbounded; the log
-/// limits what it puts in.
+/// Tracks the size of a subscriber's unread deliveries. Shared by both ends of the channel.
+///
+/// The channel is unbounded, so the log uses this size to limit what it sends.
 pub(crate) struct Backlog {
     bytes: AtomicUsize,
-    /// The log stopped sending entries and waits for the buffer to drain.
+    /// Whether the log has paused sending and must be notified when the buffer is empty.
     notify_drained: AtomicBool,
     on_drained: Box<dyn Fn() + Send + Sync>,
 }
@@ -52,19 +52,19 @@ pub(crate) struct Queued {
     weight: usize,
 }
 
-/// The log's end of a subscription.
+/// The sending end of a log subscription.
 #[derive(Debug)]
 pub(crate) struct Sender {
     deliveries: mpsc::UnboundedSender<Queued>,
     backlog: Arc<Backlog>,
 }
 
-/// The subscriber was dropped.
+/// Error returned when sending to a subscriber that was dropped.
 #[derive(Debug)]
 pub(crate) struct Closed;
 
-/// Creates both ends. `on_drained` is called when a subscriber whose buffer was full has read all
-/// of it.
+/// Creates a subscription channel. `on_drained` is called when a subscriber whose buffer was full has emptied
+/// it.
 pub(crate) fn channel(
     id: SubscriberId,
     on_drained: impl Fn() + Send + Sync + 'static,
@@ -86,7 +86,7 @@ impl Subscriber {
         self.id
     }
 
-    /// The next delivery; `None` when the log has stopped. Cancel-safe.
+    /// Receives the next delivery, or `None` if the log has stopped. This method is cancel safe.
     pub async fn next(&mut self) -> Option<Delivery> {
         let queued = self.deliveries.recv().await;
         self.record_dequeued(queued)
@@ -96,13 +96,13 @@ impl Subscriber {
         self.deliveries.poll_recv(context).map(|queued| self.record_dequeued(queued))
     }
 
-    /// The next delivery if there is one, without waiting.
+    /// Returns the next delivery without waiting, or `None` if none is queued.
     pub fn try_next(&mut self) -> Option<Delivery> {
         let queued = self.deliveries.try_recv().ok();
         self.record_dequeued(queued)
     }
 
-    /// Whether no delivery is waiting.
+    /// Returns whether no delivery is queued.
     pub fn is_empty(&self) -> bool {
         self.deliveries.is_empty()
     }
@@ -110,7 +110,7 @@ impl Subscriber {
     fn record_dequeued(&self, queued: Option<Queued>) -> Option<Delivery> {
         let Queued { delivery, weight } = queued?;
         let before = self.backlog.bytes.fetch_sub(weight, Ordering::SeqCst);
-        // Notifies only when the buffer is empty: less often than at every delivery, and early
+        // Notify only when the buffer is empty. That is cheaper than notifying at every delivery, and early
         // enough to keep the worker busy.
         if before == weight && self.backlog.notify_drained.swap(false, Ordering::SeqCst) {
             (self.backlog.on_drained)();
@@ -129,13 +129,13 @@ impl Sender {
         self.deliveries.is_closed()
     }
 
-    /// Bytes that the subscriber has not read yet.
+    /// Returns the number of bytes that the subscriber has not read yet.
     pub(crate) fn backlog(&self) -> usize {
         self.backlog.bytes.load(Ordering::SeqCst)
     }
 
-    /// Requests a notification when the subscriber has read everything. Returns false when it
-    /// already has; then no notification comes.
+    /// Requests a call of `on_drained` once the subscriber's buffer is empty. Returns `false`, and cancels
+    /// the request, if the buffer is already empty.
     pub(crate) fn notify_when_drained(&self) -> bool {
         self.backlog.notify_drained.store(true, Ordering::SeqCst);
         if self.backlog() == 0 {

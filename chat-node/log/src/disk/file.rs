@@ -22,7 +22,7 @@ pub struct FileDisk {
 }
 
 impl FileDisk {
-    /// Opens the directory; creates it if it does not exist.
+    /// Opens the directory, creating it if it does not exist.
     pub fn open(directory: impl Into<PathBuf>) -> io::Result<Self> {
         let directory = directory.into();
         if !directory.is_dir() {
@@ -81,7 +81,7 @@ impl Disk for FileDisk {
         for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
             let metadata = match entry.metadata() {
-                // The threads of the log and of snapshots each remove and rename their files at any time.
+                // The storage thread and the snapshot thread may remove or rename files concurrently.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 metadata => metadata?,
             };

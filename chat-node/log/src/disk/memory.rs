@@ -1,9 +1,9 @@
-//! The simulated disk: files in memory that fail in every way a real disk may, and in no other.
+//! An in-memory disk that simulates the failures that a real disk can have, and no others.
 //!
-//! A power cut may lose writes that were not synced, completely, partly, or torn at any byte;
-//! creating, renaming and removing a file may or may not survive until the directory is synced.
-//! Space can be limited, and any operation can be made to fail or to be the last before a power
-//! cut. The caller and a seed decide all of it: the same calls give the same bytes.
+//! A power failure may lose unsynced writes completely or partly, or tear them at any byte. Creating,
+//! renaming or removing a file may or may not survive until the directory is synced. The capacity can be
+//! limited, and any operation can be made to fail or to be the last before a power failure. The simulation is
+//! deterministic: the same calls and seed produce the same bytes.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,7 @@ use std::{
 
 use super::{DirectoryLock, Disk, DiskFile, FileInfo};
 
-/// Clones are handles to the same disk.
+/// An in-memory [`Disk`] with fault injection. Clones share the same underlying disk.
 #[derive(Clone, Default)]
 pub struct MemoryDisk {
     state: Arc<Mutex<State>>,
@@ -21,20 +21,21 @@ pub struct MemoryDisk {
 
 #[derive(Default)]
 struct State {
-    /// The files that the running system sees.
+    /// The current directory entries, including unsynced changes.
     files: BTreeMap<String, FileId>,
-    /// The files that exist after a power cut, as of the last directory sync.
+    /// The directory entries as of the last directory sync. These survive a power failure.
     synced_files: BTreeMap<String, FileId>,
     contents: BTreeMap<FileId, Content>,
     next_file: FileId,
     capacity: Option<u64>,
     locked: bool,
-    /// Number of changes and syncs; [`MemoryDisk::cut_power_after`] refers to it.
+    /// Number of modifications and syncs so far. Used to schedule a power failure.
     operations: u64,
     cut_after: Option<u64>,
     fail_sync: bool,
     fail_writes_full: bool,
-    /// Number of power cuts and killed processes. Handles from an earlier cycle fail.
+    /// Number of simulated power failures and process kills so far. Each one invalidates all open file
+    /// handles.
     power_cycle: u64,
     syncs: u64,
 }
@@ -47,7 +48,7 @@ struct Content {
     synced: Vec<u8>,
     /// Writes since the last sync, in order.
     writes: Vec<Write>,
-    /// Bytes that take up space; the rest is a hole.
+    /// Number of bytes that occupy disk space. The rest of the file is a sparse hole.
     allocated: u64,
 }
 
@@ -58,17 +59,17 @@ enum Write {
     Zero { from: usize },
 }
 
-/// Effect of a power cut on unsynced writes.
+/// How a simulated power failure affects unsynced writes.
 #[derive(Clone, Copy, Debug)]
 pub enum Loss {
-    /// None of them reached the disk.
+    /// All unsynced writes are lost.
     All,
-    /// All of them reached the disk.
+    /// No unsynced writes are lost.
     Nothing,
-    /// Each file's last write is cut off after this many bytes; all earlier ones reached the disk.
+    /// The last write to each file is torn after this many bytes. All earlier writes survive.
     TornAt(usize),
-    /// Each 512-byte sector is written or lost at random, regardless of the order; so is each
-    /// change of the directory.
+    /// Each 512-byte sector and each directory change survives or is lost at random. The value is the random
+    /// seed.
     Random(u64),
 }
 
@@ -77,48 +78,52 @@ impl MemoryDisk {
         Self::default()
     }
 
-    /// Limits the size of the disk; unlimited at first.
+    /// Sets the capacity of the disk. `None`, the default, means unlimited.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state().capacity = bytes;
     }
 
-    /// Cuts the power after this many more changes and syncs: all later ones fail.
+    /// Schedules a power failure after `operations` more modifications and syncs. All later modifications and
+    /// syncs fail.
     pub fn cut_power_after(&self, operations: u64) {
         let mut state = self.state();
         state.cut_after = Some(state.operations + operations);
     }
 
-    /// Number of changes and syncs so far.
+    /// Returns the number of modifications and syncs so far.
     pub fn operations(&self) -> u64 {
         self.state().operations
     }
 
-    /// Number of syncs of file contents so far.
+    /// Returns the number of file syncs so far, not counting directory syncs.
     pub fn syncs(&self) -> u64 {
         self.state().syncs
     }
 
-    /// Makes every sync fail from now on and lose its writes, as Linux does: it marks the pages as
-    /// clean.
+    /// Makes all later syncs fail. As on Linux, a failed sync marks the pages as clean, so their data never
+    /// becomes durable.
     pub fn fail_syncs(&self) {
         self.state().fail_sync = true;
     }
 
-    /// Makes every write fail with a full disk after half of its bytes, even into reserved space,
-    /// as on file systems that cannot reserve any.
+    /// Sets whether every write fails with `StorageFull` after half of its bytes.
+    ///
+    /// Writes to preallocated space also fail, as on file systems that cannot reserve space.
     pub fn fail_writes_full(&self, fail: bool) {
         self.state().fail_writes_full = fail;
     }
 
-    /// Cuts the power and restores it: all open handles and locks are invalid, and `loss` decides
-    /// about unsynced data.
+    /// Simulates a power failure and reboot. All open handles and locks become invalid, and `loss` determines
+    /// which unsynced writes survive.
     pub fn crash(&self, loss: Loss) {
         let mut state = self.state();
         state.crash(loss);
     }
 
-    /// Kills the process but not the host: handles and locks are invalid; unsynced data stays
-    /// readable and unsynced. Syncs work again.
+    /// Simulates killing the process while the host keeps running.
+    ///
+    /// All open handles and locks become invalid. Unsynced data stays readable but not durable. Syncs stop
+    /// failing.
     pub fn kill_process(&self) {
         let mut state = self.state();
         state.fail_sync = false;
@@ -127,7 +132,7 @@ impl MemoryDisk {
         state.power_cycle += 1;
     }
 
-    /// Flips one bit of a file on the disk itself.
+    /// Flips one bit in the durable contents of a file, to simulate corruption.
     pub fn flip_bit(&self, name: &str, bit: u64) {
         let mut state = self.state();
         let content = state.content_mut(name).expect("the file to damage is there");
@@ -137,7 +142,7 @@ impl MemoryDisk {
         content.writes.clear();
     }
 
-    /// Replaces a file's contents on the disk itself.
+    /// Replaces the durable contents of a file, bypassing fault injection.
     pub fn replace(&self, name: &str, bytes: Vec<u8>) {
         let mut state = self.state();
         let content = state.content_mut(name).expect("the file to damage is there");
@@ -145,7 +150,7 @@ impl MemoryDisk {
             Content { allocated: bytes.len() as u64, synced: bytes.clone(), bytes, writes: Vec::new() };
     }
 
-    /// An independent copy of the disk, with its unsynced data.
+    /// Returns an independent copy of the disk, including its unsynced data.
     pub fn copy(&self) -> Self {
         let state = self.state();
         let copy = State {
@@ -165,7 +170,7 @@ impl MemoryDisk {
 }
 
 impl State {
-    /// Counts an operation; fails after the power cut.
+    /// Counts one operation, or returns an error if the simulated power has failed.
     fn operate(&mut self) -> io::Result<()> {
         if self.cut_after.is_some_and(|last| self.operations >= last) {
             return Err(io::Error::other("the simulated power is off"));
@@ -200,7 +205,7 @@ impl State {
         self.files = match loss {
             Loss::Nothing | Loss::TornAt(_) => std::mem::take(&mut self.files),
             Loss::All => self.synced_files.clone(),
-            // Each name keeps its old or its new meaning, independently.
+            // Each directory entry independently keeps its old or its new value.
             Loss::Random(_) => {
                 let names: std::collections::BTreeSet<_> =
                     self.files.keys().chain(self.synced_files.keys()).cloned().collect();
@@ -283,14 +288,15 @@ impl Content {
     }
 }
 
-/// The parts of a write that are written atomically.
+/// Splits a write into its 512-byte sectors, which are written atomically. Returns the start and end offset
+/// of each part.
 fn sectors(offset: usize, length: usize) -> impl Iterator<Item = (usize, usize)> {
     let end = offset + length;
     (offset / 512..end.div_ceil(512))
         .map(move |sector| ((sector * 512).max(offset), (sector * 512 + 512).min(end)))
 }
 
-/// The `SplitMix64` generator.
+/// A SplitMix64 pseudo-random number generator.
 struct Rng(u64);
 
 impl Rng {

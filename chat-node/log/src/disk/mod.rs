@@ -1,7 +1,7 @@
-//! Storage access: one flat directory of files.
+//! File system abstraction: one flat directory of files.
 //!
-//! All code above uses these traits, so that the same code runs on a real disk and is tested
-//! against power cuts, torn writes and full disks on the simulated one, [`memory::MemoryDisk`].
+//! All higher layers use these traits. The same code thus runs on a real disk and on [`memory::MemoryDisk`],
+//! which simulates power failures, torn writes and full disks.
 
 use std::io;
 
@@ -10,18 +10,18 @@ pub mod memory;
 
 pub use file::FileDisk;
 
-/// A directory. Names are plain file names, without a path.
+/// A flat directory of files, real or simulated. All names are plain file names without a path.
 ///
-/// Creating, renaming and removing files is durable only after [`Disk::sync_dir`]; the contents of
-/// files only after [`DiskFile::sync_data`].
+/// Creating, renaming or removing a file is durable only after [`Disk::sync_dir`]. File contents are durable
+/// only after [`DiskFile::sync_data`].
 pub trait Disk: Send + Sync {
-    /// The path of the directory, for messages.
+    /// Returns the path of the directory, for use in error messages.
     fn location(&self) -> String;
 
-    /// Locks the directory for this process. `WouldBlock` when another one has locked it.
+    /// Locks the directory exclusively. Fails with `WouldBlock` if another process holds the lock.
     fn lock(&self) -> io::Result<Box<dyn DirectoryLock>>;
 
-    /// Creates an empty file; `AlreadyExists` if there is one.
+    /// Creates an empty file. Fails with `AlreadyExists` if the file exists.
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
     /// Opens an existing file for writing.
@@ -29,10 +29,10 @@ pub trait Disk: Send + Sync {
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>>;
 
-    /// Reads up to `length` bytes from `offset` on; fewer at the end of the file.
+    /// Reads up to `length` bytes starting at `offset`. Returns fewer bytes if the file ends first.
     fn read_range(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>>;
 
-    /// All files, sorted by name.
+    /// Returns all files in the directory, sorted by name.
     fn list(&self) -> io::Result<Vec<FileInfo>>;
 
     /// Renames a file, replacing any existing one.
@@ -44,8 +44,10 @@ pub trait Disk: Send + Sync {
 
     fn free_bytes(&self) -> io::Result<u64>;
 
-    /// Lets other users of the disk run, if they take turns as in the simulation, where one that blocks on a lock would
-    /// stop all. Returns false if they run by themselves.
+    /// Yields to other threads if the disk schedules them cooperatively, as the simulated disk does. Returns
+    /// `false` if it does not.
+    ///
+    /// Call this while waiting for a lock, because blocking would stall all cooperatively scheduled threads.
     fn yield_turn(&self) -> bool {
         false
     }
@@ -53,24 +55,26 @@ pub trait Disk: Send + Sync {
 
 /// A file opened for writing.
 pub trait DiskFile: Send {
-    /// Writes all bytes, or returns an error; after an error any part of them may be in the file.
+    /// Writes all of `bytes` at `offset`. After an error, any part of the bytes may have been written.
     fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Makes all earlier writes durable. After an error **nothing** is known about anything written
-    /// since the last success, and a retry proves nothing: the kernel drops the pages it could not
-    /// write.
+    /// Makes all earlier writes durable.
+    ///
+    /// After an error, the state of **all** writes since the last successful sync is unknown. Retrying does
+    /// not help, because the kernel drops the pages that it could not write.
     fn sync_data(&mut self) -> io::Result<()>;
 
-    /// Extends the file to `length` bytes, zeros where nothing was written, and reserves the space.
-    /// Growing the file at every write instead would make syncs slower. `StorageFull` when there is
-    /// no space.
+    /// Extends the file with zeros to `length` bytes and reserves the space. Fails with `StorageFull` if
+    /// there is not enough space.
+    ///
+    /// Preallocating makes fsyncs faster than growing the file with every write.
     fn allocate(&mut self, length: u64) -> io::Result<()>;
 
-    /// Overwrites all bytes from `offset` to the end of the file with zeros; the length stays.
+    /// Zeroes all bytes from `offset` to the end of the file, without changing its length.
     fn zero_from(&mut self, offset: u64) -> io::Result<()>;
 }
 
-/// Unlocks the directory when dropped.
+/// A guard that unlocks the directory when it is dropped.
 pub trait DirectoryLock: Send + Sync {}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +83,7 @@ pub struct FileInfo {
     pub length: u64,
 }
 
-/// Whether an error means that there is no space, on the disk or in a quota.
+/// Returns whether the error means that the disk is full or a quota is exceeded.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -77,7 +77,8 @@ fn snapshot(shard: u16, index: u64) -> NewSnapshot {
     }
 }
 
-/// Checks that every shard has its snapshot and all entries after it, up to the acknowledged one.
+/// Asserts that every shard has an intact snapshot and all later entries, at least up to index
+/// `acknowledged`.
 fn check_whole(recovered: Recovered, acknowledged: u64, store: &SnapshotStore, context: &str) {
     let mut last = BTreeMap::new();
     for (shard, snapshot) in &recovered.snapshots {
@@ -110,7 +111,7 @@ fn check_whole(recovered: Recovered, acknowledged: u64, store: &SnapshotStore, c
     }
 }
 
-/// Commits and takes snapshots in turn until the power is cut; returns the last acknowledged index.
+/// Alternates commits and snapshots until the simulated power fails. Returns the last acknowledged index.
 fn run(log: &mut LocalLog, from: u64, to: u64) -> u64 {
     for n in from..=to {
         if commit(log, n).is_err() {
@@ -395,7 +396,7 @@ fn each_start_begins_a_lineage_of_its_own_whatever_the_clock_says() {
     assert_eq!(start(1_800_000_000_000), Some(Lineage(1_800_000_000)));
     assert_eq!(start(1_700_000_000_000), Some(Lineage(1_800_000_001)));
     assert_eq!(start(0), Some(Lineage(1_800_000_002)));
-    // Also if only a snapshot knows the last one.
+    // The lineage also increases if only a snapshot records the previous lineage.
     let (mut log, _) = open(&disk).unwrap();
     for shard in 0..=2 {
         let newest = log.last(ShardId(shard)).0;

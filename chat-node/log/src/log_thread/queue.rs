@@ -27,14 +27,16 @@ pub(super) enum Item {
         from: BTreeMap<ShardId, Index>,
         answer: SyncSender<Result<Subscriber, SubscribeError>>,
     },
-    /// A snapshot is durable: compact what it covers, then answer.
+    /// Compacts the entries covered by the durable snapshot `saved`, then sends the snapshot to `reply`.
     Compact {
         saved: Snapshot,
         answer: oneshot::Sender<Result<Snapshot, SnapshotError>>,
     },
 }
 
-/// The number and size of requests are limited; the other items are few by nature.
+/// The work queue of the storage thread.
+///
+/// The number and total size of queued requests are bounded. Other items are rare and need no bound.
 pub(super) struct Queue {
     state: Mutex<State>,
     changed: Condvar,
@@ -47,9 +49,9 @@ struct State {
     items: VecDeque<Item>,
     requests: usize,
     bytes: usize,
-    /// A subscriber that was too slow has read its buffer.
+    /// Whether a lagging subscriber has emptied its buffer since the last dequeue.
     drained: bool,
-    /// The storage thread is sleeping.
+    /// Whether the storage thread is waiting on the condition variable.
     asleep: bool,
     closed: bool,
 }
@@ -57,7 +59,7 @@ struct State {
 /// The items that the storage thread took from the queue.
 pub(super) struct Dequeued {
     pub items: Vec<Item>,
-    /// The queue is closed and these are its last items.
+    /// Whether the queue is closed and no items remain in it.
     pub closed: bool,
 }
 
@@ -82,7 +84,8 @@ impl Queue {
         }
         let fits =
             state.requests + requests.len() <= self.max_requests && state.bytes + bytes <= self.max_bytes;
-        // An empty queue accepts requests that exceed its limits; the committer refuses them.
+        // An empty queue accepts requests that exceed its limits. The committer rejects those that are too
+        // large.
         if !fits && state.requests > 0 {
             return Err(AppendError::Overloaded(requests));
         }
@@ -93,7 +96,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Adds an item; returns false when the queue is closed.
+    /// Adds an item to the queue. Returns `false` if the queue is closed.
     pub(super) fn push(&self, item: Item) -> bool {
         let mut state = self.lock();
         if state.closed {
@@ -116,7 +119,7 @@ impl Queue {
         self.wake(state);
     }
 
-    /// Closes the queue and drops its items, after the log failed.
+    /// Closes the queue and drops all queued items. Called after the log has failed.
     pub(super) fn abandon(&self) {
         let mut state = self.lock();
         *state = State { closed: true, ..State::default() };
@@ -126,8 +129,8 @@ impl Queue {
         self.lock().requests
     }
 
-    /// Takes all waiting items, up to `max_bytes` of requests. Sleeps while there are none, for at
-    /// most `timeout`.
+    /// Removes and returns the queued items, up to `max_bytes` of requests. If the queue is empty, waits for
+    /// at most `timeout`.
     pub(super) fn take(&self, max_bytes: usize, timeout: Option<Duration>) -> Dequeued {
         let mut state = self.lock();
         if state.items.is_empty() && !state.closed && !state.drained {
@@ -165,7 +168,7 @@ impl Queue {
     fn wake(&self, state: MutexGuard<'_, State>) {
         let asleep = state.asleep;
         drop(state);
-        // Waking a thread is a system call: only if it sleeps.
+        // Waking a thread is a system call, so skip it unless the thread is waiting.
         if asleep {
             self.changed.notify_one();
         }

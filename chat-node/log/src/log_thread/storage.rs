@@ -24,12 +24,23 @@ pub(super) struct Storage {
     on_fatal: OnFatal,
     subscribers: BTreeMap<SubscriberId, Subscription>,
     next_subscriber: u64,
-    /// Entries were committed since the last mark.
+    /// Whether entries were committed since the last mark record, which proves to recovery that earlier
+    /// records were fsynced.
     unmarked: bool,
     next_probe: Duration,
-    /// The last snapshot request: shard, index of its newest snapshot, oldest segment and number of
-    /// segments. A request is repeated only when one of them changed.
-    requested_snapshot: Option<(ShardId, Index, u64, usize)>,
+    /// The state of the log at the last snapshot request. The request is repeated only after that state changes.
+    requested_snapshot: Option<SnapshotRequest>,
+}
+
+/// The shard for which a snapshot was requested, and the state of the log at that time.
+#[derive(PartialEq, Eq)]
+struct SnapshotRequest {
+    shard: ShardId,
+    /// Index of the shard's latest snapshot.
+    snapshot_index: Index,
+    /// Sequence number of the oldest WAL segment.
+    oldest_segment: u64,
+    segment_count: usize,
 }
 
 struct Subscription {
@@ -38,13 +49,14 @@ struct Subscription {
 }
 
 enum Progress {
-    /// Receives each commit as it is made.
+    /// The subscriber is up to date and receives each commit immediately.
     Live,
-    /// Receives entries from the disk: those after `after`, read from `cursor` on.
+    /// The subscriber is catching up from disk. Reading continues at `cursor` and skips each shard's entries
+    /// up to its index in `after`.
     Behind { cursor: Cursor, after: BTreeMap<ShardId, Index> },
 }
 
-/// The error that ends the thread.
+/// A fatal error that stops the storage thread.
 struct Fatal(String);
 
 impl<E: std::error::Error> From<E> for Fatal {
@@ -108,7 +120,8 @@ impl Storage {
         }
     }
 
-    /// How long to sleep when the queue is empty.
+    /// Returns how long to wait on an empty queue before the next timer is due, or `None` if no timer is
+    /// pending.
     fn timeout(&self) -> Option<Duration> {
         let probe =
             self.committer.read_only().then(|| self.next_probe.saturating_sub(self.clock.monotonic()));
@@ -133,7 +146,7 @@ impl Storage {
                 }
                 Item::Subscribe { from, answer } => {
                     self.commit(std::mem::take(&mut pending))?;
-                    // If the caller has gone, its subscriber is dropped with the answer.
+                    // If the caller has gone, the subscriber is dropped with the reply.
                     let _ = answer.send(self.subscribe(&from));
                     self.retain_from()?;
                 }
@@ -178,7 +191,8 @@ impl Storage {
         Ok(())
     }
 
-    /// Runs an operation that may wait for the disk, and publishes its start time for the watchdog.
+    /// Runs a disk operation, and publishes its start time in the log status so that the watchdog can detect
+    /// a stall.
     fn on_disk<T, E: Into<Fatal>>(
         &mut self,
         run: impl FnOnce(&mut Committer) -> Result<T, E>,
@@ -190,14 +204,14 @@ impl Storage {
         result.map_err(Into::into)
     }
 
-    /// Sends entries from the disk to each subscriber that is behind, as far as its buffer allows.
-    /// Returns true when more can be sent at once.
+    /// Sends entries from disk to each lagging subscriber, as far as its buffer allows. Returns `true` if
+    /// more entries can be sent immediately.
     fn catch_up(&mut self) -> Result<bool, Fatal> {
         let mut more = false;
-        let mut moved = false;
+        let mut any_behind = false;
         for subscription in self.subscribers.values_mut() {
             let Progress::Behind { cursor, after } = &mut subscription.progress else { continue };
-            moved = true;
+            any_behind = true;
             if subscription.sender.backlog() > self.options.subscriber_buffer_bytes
                 && subscription.sender.notify_when_drained()
             {
@@ -230,14 +244,14 @@ impl Storage {
                 more = true;
             }
         }
-        if moved {
+        if any_behind {
             self.subscribers.retain(|_, subscription| !subscription.sender.is_closed());
             self.retain_from()?;
         }
         Ok(more)
     }
 
-    /// Keeps the segments that a subscriber still has to read.
+    /// Protects the WAL segments that lagging subscribers have yet to read from removal.
     fn retain_from(&mut self) -> Result<(), Fatal> {
         let cursors = self.subscribers.values().filter_map(|subscription| match &subscription.progress {
             Progress::Behind { cursor, .. } => Some(*cursor),
@@ -307,19 +321,26 @@ impl Storage {
         Ok(())
     }
 
-    /// Requests the snapshot that would free the oldest segment; once for each state of the log.
+    /// Asks the subscribers for the snapshot that would allow removing the oldest WAL segment. The request is
+    /// not repeated until the log's segments or that shard's snapshot change.
     fn want_snapshot(&mut self) {
         let log = self.committer.log();
         let Some(shard) = log.compaction_blocked_by() else { return };
         let covered = self.shared.status().shards.get(&shard).map_or(Index(0), |status| status.snapshot);
-        let requested_snapshot = Some((shard, covered, log.oldest_segment(), log.segments()));
+        let requested_snapshot = Some(SnapshotRequest {
+            shard,
+            snapshot_index: covered,
+            oldest_segment: log.oldest_segment(),
+            segment_count: log.segments(),
+        });
         if self.requested_snapshot != requested_snapshot {
             self.requested_snapshot = requested_snapshot;
             self.broadcast(&Delivery::SnapshotWanted { shard });
         }
     }
 
-    /// History that a batch has removed frees space only with the next snapshot.
+    /// Requests a snapshot of each shard in which `batch` may have deleted message history. The disk space is
+    /// freed only by the next snapshot.
     fn want_smaller_snapshots(&self, batch: &CommittedBatch) {
         for (shard, entry) in batch.iter() {
             let makes_space = || entry.proposals.iter().any(|proposal| proposal.command.makes_space());
@@ -354,7 +375,7 @@ impl Storage {
     }
 }
 
-/// The last entry of each shard before a batch.
+/// Returns the index that each shard's last entry had before `batch` was committed.
 fn after_before(batch: &CommittedBatch, committer: &Committer) -> BTreeMap<ShardId, Index> {
     let mut after: BTreeMap<_, _> =
         committer.log().status().into_iter().map(|(shard, status)| (shard, status.last)).collect();

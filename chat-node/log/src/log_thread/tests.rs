@@ -1,5 +1,4 @@
-//! The threads around the log: conformance on a real and on the simulated disk, full disks,
-//! failures.
+//! Tests of the log's threads: conformance on a real and a simulated disk, full disks, and failures.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

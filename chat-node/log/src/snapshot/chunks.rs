@@ -1,4 +1,4 @@
-//! Single chunks in a data directory.
+//! Access to individual history chunks in a data directory.
 
 use std::{collections::BTreeSet, io, ops::Range, sync::PoisonError};
 
@@ -8,18 +8,19 @@ use super::{ChunkRef, NewChunk, SnapshotError, SnapshotStore, format, indexes};
 use crate::chunks::{ChunkError, Chunks};
 
 impl SnapshotStore {
-    /// A chunk could not be read for another node, which waits until it is repaired.
+    /// Marks a chunk for repair after reading it for a peer failed. The peer's transfer resumes after the
+    /// repair.
     pub fn suspect(&self, shard: ShardId, chunk: ChunkRef) {
         self.suspects.lock().unwrap_or_else(PoisonError::into_inner).insert((shard, chunk));
     }
 
-    /// Free space of the disk.
+    /// Returns the free space on the disk, in bytes.
     pub fn free_bytes(&self) -> io::Result<u64> {
         self.disk.free_bytes()
     }
 
     pub(super) fn read_range(&self, file: &str, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
-        /// EIO: the disk cannot read a sector.
+        /// The `EIO` error number, which is returned when the disk cannot read a sector.
         const BAD_SECTOR: i32 = 5;
         let length = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(usize::MAX);
         self.disk.read_range(file, range.start, length).map_err(|error| match error.kind() {
@@ -44,14 +45,15 @@ impl Chunks for SnapshotStore {
     fn write(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
         let written = chunk.reference();
         let name = format::chunk_name(shard, &written);
-        // Without the shard's lock, so not under the temporary name of a chunk that is being received.
+        // The shard's lock is not held, so the temporary name must differ from that of a chunk being received
+        // from a peer.
         let temporary = format::temporary_name(&format!("{name}-0"));
         self.write_as(shard, &temporary, &name, &[&chunk.bytes]).map_err(|error| unavailable(&error))?;
         Ok(written)
     }
 
     fn has_space_for(&self, bytes: u64) -> bool {
-        /// As much as the log leaves free on a large disk.
+        /// Maximum free space to leave for snapshots. It equals the WAL's default reserve.
         const RESERVE: u64 = 32 << 20;
         self.disk.free_bytes().is_ok_and(|free| free >= bytes + RESERVE.min(2 * bytes))
     }
@@ -61,7 +63,7 @@ impl Chunks for SnapshotStore {
     }
 
     fn discard(&self, shard: ShardId, chunk: &ChunkRef) {
-        // Otherwise the next snapshot removes it.
+        // If this fails, the next snapshot removes the chunk.
         let _ = self.disk.remove(&format::chunk_name(shard, chunk));
     }
 }

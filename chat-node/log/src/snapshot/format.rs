@@ -11,12 +11,13 @@ use crate::{
 
 const MAGIC: &[u8; 8] = b"CHATSNAP";
 const VERSION: u32 = 1;
-/// With `place` after the head. Only used when there is one, since older programs cannot read it.
+/// Format version in which log metadata follows the header. It is written only if there is such metadata,
+/// because older releases cannot read it.
 const VERSION_WITH_PLACE: u32 = 2;
-/// Magic, version, length of the head, and CRC of everything else.
+/// Size of the fixed prefix of a snapshot file: magic number, version, header length and CRC.
 const PREFIX: usize = 8 + 4 + 4 + 4;
 
-/// The beginning of a snapshot that [`catalog_of`] needs.
+/// Number of bytes at the start of a snapshot file that [`decode_catalog_ref`] needs.
 pub const START_BYTES: u64 = 128;
 
 #[derive(Serialize, Deserialize)]
@@ -27,17 +28,22 @@ struct Head {
 }
 
 /// Encodes a snapshot with its checksum.
-pub fn encode(meta: &SnapshotMeta, chunks: &[ChunkRef], place: &[u8], state: &[u8]) -> Vec<u8> {
-    [&encode_start(meta, chunks, place, state), state].concat()
+pub fn encode(meta: &SnapshotMeta, chunks: &[ChunkRef], log_metadata: &[u8], state: &[u8]) -> Vec<u8> {
+    [&encode_start(meta, chunks, log_metadata, state), state].concat()
 }
 
-/// The bytes of a snapshot before its state.
-pub(super) fn encode_start(meta: &SnapshotMeta, chunks: &[ChunkRef], place: &[u8], state: &[u8]) -> Vec<u8> {
+/// Encodes the part of a snapshot file that precedes the state. The checksum in it also covers `state`.
+pub(super) fn encode_start(
+    meta: &SnapshotMeta,
+    chunks: &[ChunkRef],
+    log_metadata: &[u8],
+    state: &[u8],
+) -> Vec<u8> {
     let head = Head { meta: *meta, chunks: chunks.to_vec(), state_bytes: state.len() as u64 };
-    let (version, head) = if place.is_empty() {
+    let (version, head) = if log_metadata.is_empty() {
         (VERSION, postcard::to_allocvec(&head))
     } else {
-        (VERSION_WITH_PLACE, postcard::to_allocvec(&(head, place)))
+        (VERSION_WITH_PLACE, postcard::to_allocvec(&(head, log_metadata)))
     };
     let head = head.expect("writing to memory does not fail");
     let head_bytes = u32::try_from(head.len()).expect("a snapshot has fewer than 4 GiB of chunk names");
@@ -52,7 +58,7 @@ pub(super) fn encode_start(meta: &SnapshotMeta, chunks: &[ChunkRef], place: &[u8
     bytes
 }
 
-/// Decodes the output of [`encode`]. An error says what is wrong with the bytes.
+/// Decodes and verifies a snapshot file produced by [`encode`]. The error describes the corruption.
 pub fn decode(bytes: &[u8]) -> Result<Snapshot, &'static str> {
     if bytes.len() < PREFIX {
         return Err("it is truncated");
@@ -65,7 +71,7 @@ pub fn decode(bytes: &[u8]) -> Result<Snapshot, &'static str> {
     }
     let head_bytes = number(bytes, 12) as usize;
     let head = bytes.get(PREFIX..PREFIX + head_bytes).ok_or("it is truncated")?;
-    let unreadable = |_| "its head cannot be decoded";
+    let unreadable = |_| "its header cannot be decoded";
     let (head, place): (Head, Vec<u8>) = match number(bytes, 8) {
         VERSION => (postcard::from_bytes(head).map_err(unreadable)?, Vec::new()),
         VERSION_WITH_PLACE => postcard::from_bytes(head).map_err(unreadable)?,
@@ -83,16 +89,23 @@ pub fn decode(bytes: &[u8]) -> Result<Snapshot, &'static str> {
     Ok(Snapshot { meta: head.meta, state: state.to_vec(), chunks: head.chunks, place })
 }
 
-/// The chunks that a snapshot lists. `read` is given the length of the beginning that is needed. No checksum is verified.
-pub(super) fn chunks_of(read: impl Fn(u64) -> Option<Vec<u8>>) -> Option<Vec<ChunkRef>> {
-    let prefix = read(PREFIX as u64).filter(|prefix| prefix.len() == PREFIX && prefix.starts_with(MAGIC))?;
-    let start = read(PREFIX as u64 + u64::from(number(&prefix, 12)))?;
+/// Decodes the list of chunks from a snapshot's header, without verifying the checksum. Returns `None` if the
+/// header is unreadable.
+///
+/// `read_prefix(n)` must return the first `n` bytes of the snapshot file.
+pub(super) fn chunks_of(read_prefix: impl Fn(u64) -> Option<Vec<u8>>) -> Option<Vec<ChunkRef>> {
+    let prefix =
+        read_prefix(PREFIX as u64).filter(|prefix| prefix.len() == PREFIX && prefix.starts_with(MAGIC))?;
+    let start = read_prefix(PREFIX as u64 + u64::from(number(&prefix, 12)))?;
     postcard::from_bytes(start.get(PREFIX..)?).ok().map(|head: Head| head.chunks)
 }
 
-/// The catalog that a snapshot with this beginning lists, if it has one. No checksum is verified.
+/// Decodes the reference to the catalog chunk from the first bytes of a snapshot file. Returns `None` if the
+/// snapshot has no catalog.
+///
+/// The checksum is not verified.
 pub fn catalog_of(start: &[u8]) -> Result<Option<ChunkRef>, ChunkError> {
-    let damaged = || ChunkError::Damaged("the head of the newest snapshot cannot be decoded".to_owned());
+    let damaged = || ChunkError::Damaged("the header of the latest snapshot cannot be decoded".to_owned());
     let head = start.get(PREFIX..).filter(|_| start.starts_with(MAGIC)).ok_or_else(damaged)?;
     let ((_, chunks), rest): ((SnapshotMeta, u64), _) =
         postcard::take_from_bytes(head).map_err(|_| damaged())?;
@@ -104,7 +117,7 @@ fn number(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
 }
 
-/// CRC of everything but the CRC itself.
+/// Returns the CRC of an encoded snapshot, excluding the CRC field itself.
 fn checksum(bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&bytes[..16]), &bytes[20..])
 }

@@ -1,6 +1,8 @@
-//! Imports: history on a disk that no snapshot lists yet. It comes from a backup, or from before an unsafe recovery.
+//! History imports: chunks on disk that no snapshot references yet. They come from a backup, or from before
+//! an unsafe recovery.
 //!
-//! The file of an import has the format of a snapshot without a state, and keeps its chunks from being removed.
+//! An import file has the format of a snapshot without state. It protects the chunks that it lists from
+//! removal.
 
 use std::{collections::BTreeSet, io};
 
@@ -9,14 +11,18 @@ use chat_entry::ids::ShardId;
 use super::{ChunkRef, SnapshotError, SnapshotMeta, SnapshotStore, format, io_error};
 
 impl SnapshotStore {
-    /// Replaces the shard's import. The first chunk is the catalog; the chunks may be written afterwards.
+    /// Starts a history import by writing a file that protects `chunks` from removal. Replaces any previous
+    /// import of the shard.
+    ///
+    /// The first chunk must be the catalog. The chunks themselves may be written afterwards.
     pub fn begin_import(&self, meta: &SnapshotMeta, chunks: &[ChunkRef]) -> Result<(), SnapshotError> {
         let expected = self.expected(meta.shard);
         let _saving = self.lock(&expected);
         self.write(meta.shard, &format::import_name(meta.shard), &[&format::encode(meta, chunks, &[], &[])])
     }
 
-    /// The chunks of the shard's import; none if it has no import.
+    /// Returns the chunks listed in the shard's history import file, or an empty list if no import is in
+    /// progress.
     pub fn import(&self, shard: ShardId) -> Result<Vec<ChunkRef>, SnapshotError> {
         let file = format::import_name(shard);
         match self.disk.read(&file) {
@@ -28,12 +34,13 @@ impl SnapshotStore {
         }
     }
 
-    /// The next snapshot removes the chunks that it does not list itself.
+    /// Removes the shard's history import file. The next snapshot then removes the imported chunks that it
+    /// does not reference.
     pub fn end_import(&self, shard: ShardId) -> Result<(), SnapshotError> {
         self.remove(&format::import_name(shard))
     }
 
-    /// The names of all imports and their chunks.
+    /// Returns the names of all history import files and of the chunk files that they list.
     pub fn imported_files(&self) -> Result<BTreeSet<String>, SnapshotError> {
         let mut names = BTreeSet::new();
         for shard in self.files()?.keys().filter_map(|name| format::parse_import_name(name)) {

@@ -1,9 +1,11 @@
-//! Errors of the write-ahead log, with what the operator of the node should do.
+//! Errors of the write-ahead log. The messages tell the administrator what to do.
 
 use std::io;
 
-/// Remedy for an unusable data directory. An old copy of one of several nodes must never be
-/// restored: it has forgotten its votes and acknowledgements.
+/// Advice appended to error messages about an unusable data directory.
+///
+/// A member of a multi-node cluster must never be restored from an old copy, because it would forget its
+/// votes and acknowledgements.
 pub(crate) const REMEDY: &str = "If this is the room's only node, restore its data directory from a backup. Otherwise remove the \
                                  data directory: the node joins as a new member and gets all data from the others";
 
@@ -36,7 +38,7 @@ pub enum WalError {
         "there is no space to create the log ({needed} bytes): free some, or give the node a larger volume"
     )]
     NoSpace { needed: u64 },
-    #[error("the log failed with an earlier error; the process must end")]
+    #[error("the log is unusable after an earlier error; the process must exit")]
     Broken,
 }
 
@@ -48,10 +50,10 @@ impl WalError {
 
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// Nothing of the batch is in the log, and nothing ever will be.
+    /// The disk is full. No part of the batch is in the log, even after a crash.
     #[error("the disk is full")]
     Full,
-    /// The outcome of the batch is unknown, and the log accepts no more.
+    /// The outcome of the batch is unknown, and the log accepts no further writes.
     #[error("{0}")]
     Fatal(#[source] WalError),
 }

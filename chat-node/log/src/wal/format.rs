@@ -1,10 +1,10 @@
-//! Encoding of the write-ahead log.
+//! On-disk format of the write-ahead log.
 //!
-//! A segment is a file: a header of [`SEGMENT_HEADER`] bytes, then records, each at a multiple of
-//! [`ALIGNMENT`], then zeros up to the capacity in the header. All numbers are little-endian.
+//! A segment file consists of a header of [`SEGMENT_HEADER_BYTES`], records aligned to [`ALIGNMENT`], and
+//! zeros up to the capacity given in the header. All numbers are little-endian.
 //!
-//! The CRC of a record covers its header, its payload and its position: log, segment and offset. So
-//! a record that was written elsewhere, or earlier in a reused file, is not valid here.
+//! The CRC of a record covers its header, its payload and its position (log ID, segment and offset). A record
+//! that was written elsewhere, or earlier in a reused file, is therefore invalid.
 
 use super::{Kind, Record};
 
@@ -12,7 +12,7 @@ pub const SEGMENT_HEADER: usize = 64;
 pub const RECORD_HEADER: usize = 32;
 pub const ALIGNMENT: usize = 8;
 
-/// Largest payload of a record.
+/// Maximum size of a record's payload.
 pub const MAX_PAYLOAD: usize = 32 << 20;
 
 const MAGIC: &[u8; 8] = b"CHAT-WAL";
@@ -21,13 +21,13 @@ pub const VERSION: u32 = 1;
 /// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentHeader {
-    /// Random, the same for all segments of a log.
+    /// Random ID of the log, shared by all of its segments.
     pub log_id: u64,
-    /// 1 for the first segment; without gaps.
+    /// Sequence number of the segment. Segments are numbered consecutively, starting at 1.
     pub sequence: u64,
-    /// Length of the file.
+    /// Preallocated length of the segment file, in bytes.
     pub capacity: u64,
-    /// Offset behind the last record of the previous segment.
+    /// Byte offset at which the last record of the previous segment ends.
     pub previous_end: u64,
 }
 
@@ -69,7 +69,8 @@ impl SegmentHeader {
     }
 }
 
-/// The initial value of every CRC in a segment.
+/// The initial CRC value for the records of a segment, derived from the log ID and the segment's sequence
+/// number.
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentCrc(u32);
 
@@ -79,8 +80,8 @@ impl SegmentCrc {
     }
 
     fn checksum(self, offset: usize, header: &[u8], payload: &[u8]) -> u32 {
-        let place = crc32c::crc32c_append(self.0, &(offset as u64).to_le_bytes());
-        crc32c::crc32c_append(crc32c::crc32c_append(place, &header[4..RECORD_HEADER]), payload)
+        let position_crc = crc32c::crc32c_append(self.0, &(offset as u64).to_le_bytes());
+        crc32c::crc32c_append(crc32c::crc32c_append(position_crc, &header[4..RECORD_HEADER]), payload)
     }
 }
 
@@ -104,23 +105,24 @@ impl Batch {
         self.records.is_empty()
     }
 
-    /// Size of the batch in a segment.
+    /// Returns the encoded size of the batch, in bytes.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Adds a record; `payload` appends the payload to the given buffer.
+    /// Adds a record to the batch. `write_payload` must append the record's payload to the buffer that it is
+    /// given.
     pub fn push(
         &mut self,
         group: u16,
         kind: Kind,
         term: u64,
         index: u64,
-        payload: impl FnOnce(&mut Vec<u8>),
+        write_payload: impl FnOnce(&mut Vec<u8>),
     ) {
         let start = self.bytes.len();
         self.bytes.resize(start + RECORD_HEADER, 0);
-        payload(&mut self.bytes);
+        write_payload(&mut self.bytes);
         let length = self.bytes.len() - start - RECORD_HEADER;
         assert!(length <= MAX_PAYLOAD, "the caller must limit the size of a record's payload");
         let header = &mut self.bytes[start..start + RECORD_HEADER];
@@ -133,8 +135,8 @@ impl Batch {
         self.records.push(start);
     }
 
-    /// Sets the position of the batch, and with it the checksums. Returns the bytes to write to the
-    /// file.
+    /// Fills in each record's batch offset and checksum for a write at `offset`, and returns the bytes to
+    /// write.
     pub(super) fn seal(&mut self, segment_crc: SegmentCrc, offset: u64) -> &[u8] {
         let offset = usize::try_from(offset).expect("a segment is smaller than memory");
         let batch = u32::try_from(offset).expect("a segment is smaller than 4 GiB").to_le_bytes();
@@ -149,24 +151,27 @@ impl Batch {
         &self.bytes
     }
 
-    /// The records of the batch, each with its offset in the batch.
+    /// Returns the records of the batch, each with its byte offset in the batch.
     pub(super) fn records(&self) -> impl Iterator<Item = (usize, Record<'_>)> {
         self.records.iter().map(|start| (*start, record_at(&self.bytes[*start..])))
     }
 }
 
-/// A valid record.
+/// A record with a valid checksum, and its location in the segment.
 #[derive(Debug)]
 pub struct FoundRecord<'a> {
     pub record: Record<'a>,
-    /// Offset of its batch. Everything before it was on the disk when this record was written.
+    /// Byte offset of the batch that contains the record. All data before this offset was durable when the
+    /// record was written.
     pub batch_start: usize,
-    /// Offset of the next record.
+    /// Byte offset of the next record in the segment.
     pub next: usize,
 }
 
-/// Reads the record at an offset of a segment; `window` holds the bytes of the segment from
-/// `window_start` on. `None` when there is no complete record with a valid checksum.
+/// Decodes the record at `offset` in a segment. Returns `None` if there is no complete record with a valid
+/// checksum.
+///
+/// `window` contains the segment's bytes starting at offset `window_start`.
 pub fn find(
     segment_crc: SegmentCrc,
     window: &[u8],
@@ -180,7 +185,8 @@ pub fn find(
     Kind::from_byte(bytes[8])?;
     let length = u32_at(bytes, 4) as usize;
     let batch_start = u32_at(bytes, 12) as usize;
-    if bytes[9] != 0 || length > MAX_PAYLOAD || batch_start > offset || batch_start < SEGMENT_HEADER {
+    let is_batch_start_valid = (SEGMENT_HEADER..=offset).contains(&batch_start);
+    if bytes[9] != 0 || length > MAX_PAYLOAD || !is_batch_start_valid {
         return None;
     }
     let payload = bytes.get(RECORD_HEADER..RECORD_HEADER + length)?;
@@ -191,8 +197,10 @@ pub fn find(
     Some(FoundRecord { record: record_at(bytes), batch_start, next })
 }
 
-/// Size of the record whose header is at the start of `bytes`, not yet verified; tells a reader how
-/// much to read.
+/// Returns the total record size declared by the record header at the start of `bytes`, without verifying the
+/// checksum.
+///
+/// Returns `None` if the header is incomplete or the size exceeds the maximum.
 pub fn declared_length(bytes: &[u8]) -> Option<usize> {
     let length = u32_at(bytes.get(..RECORD_HEADER)?, 4) as usize;
     (length <= MAX_PAYLOAD).then(|| (RECORD_HEADER + length).next_multiple_of(ALIGNMENT))

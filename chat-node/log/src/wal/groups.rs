@@ -6,25 +6,26 @@ use chat_entry::ids::MAX_COUNTER;
 
 use super::{Kind, Record};
 
-/// The state of a group: a shard's log, or a Raft group.
+/// The state of one group in the write-ahead log. A group is a shard's log or its Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// Index of the oldest entry in the files; `None` when there is none.
+    /// Index of the group's oldest entry in the segment files, or `None` if they contain no entry of the
+    /// group.
     pub first: Option<u64>,
-    /// Index of the newest valid entry, or the index up to which the group was purged or compacted
-    /// if that is higher.
+    /// Index of the group's last entry. It is never lower than the index up to which the group was purged or
+    /// compacted.
     pub last: u64,
-    /// The term of that entry.
+    /// Raft term of the entry at index `last`.
     pub last_term: u64,
-    /// A durable snapshot covers everything up to this index.
+    /// Index up to which a durable snapshot covers the group's entries.
     pub compacted: u64,
     pub vote: Option<LatestRecord>,
     pub committed: Option<LatestRecord>,
-    /// The newest purge.
+    /// The purge record with the highest index, if any.
     pub purged: Option<LatestRecord>,
 }
 
-/// The newest record of a kind of which only the newest counts.
+/// A group's latest vote, commit or purge record. Earlier records of the same kind are obsolete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LatestRecord {
     pub term: u64,
@@ -42,10 +43,11 @@ impl LatestRecord {
 pub(super) struct Groups(pub(super) BTreeMap<u16, Group>);
 
 impl Groups {
-    /// Applies a record. An error says which rule the record breaks; then nothing has changed.
+    /// Updates the state of the record's group. If the record is invalid, returns a description and leaves
+    /// the state unchanged.
     pub(super) fn apply(&mut self, record: &Record<'_>) -> Result<(), &'static str> {
         if record.kind == Kind::Mark {
-            return if record.group == 0 { Ok(()) } else { Err("a mark names a group") };
+            return if record.group == 0 { Ok(()) } else { Err("a mark record has a non-zero group ID") };
         }
         if record.index > MAX_COUNTER {
             return Err("the index of a record is out of range");
@@ -65,7 +67,8 @@ impl Groups {
                     return Err("an entry does not follow the previous one of its group");
                 }
                 group.first.get_or_insert(record.index);
-                (group.last, group.last_term) = (record.index, record.term);
+                group.last = record.index;
+                group.last_term = record.term;
             }
             Kind::Truncate => {
                 if record.index > group.last && group.first.is_some() {
@@ -74,11 +77,13 @@ impl Groups {
                 if group.first.is_some_and(|first| first > record.index) {
                     group.first = None;
                 }
-                (group.last, group.last_term) = (record.index, record.term);
+                group.last = record.index;
+                group.last_term = record.term;
             }
             Kind::Purge => {
                 if record.index > group.last {
-                    (group.last, group.last_term) = (record.index, record.term);
+                    group.last = record.index;
+                    group.last_term = record.term;
                 }
                 group.compacted = group.compacted.max(record.index);
                 // A purge with a higher index may have been written earlier.
@@ -88,7 +93,7 @@ impl Groups {
             }
             Kind::Vote => group.vote = Some(LatestRecord::new(record)),
             Kind::Committed => group.committed = Some(LatestRecord::new(record)),
-            Kind::Mark => unreachable!("answered above"),
+            Kind::Mark => unreachable!("handled above"),
         }
         Ok(())
     }

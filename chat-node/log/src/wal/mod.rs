@@ -1,22 +1,24 @@
-//! The write-ahead log: one ordered stream of records of many groups, in segments.
+//! The write-ahead log (WAL): one ordered stream of records, split into segment files. Each record belongs to
+//! a group, which is a shard or its Raft group.
 //!
-//! Own code, because `raft-engine` cannot tell a torn tail from damage: it either drops everything
-//! after the first invalid record of the last file, or refuses both.
+//! `raft-engine` is not used because it cannot distinguish a torn tail from corruption. It either drops
+//! everything after the first invalid record of the last file, or rejects both cases.
 //!
-//! A batch is written with one write and one sync, and the next one is only written once that sync
-//! is done. Recovery depends on this (see `recover`). The records of a group mean:
+//! A batch is written with one write and one fsync, and the next batch is written only after that fsync
+//! completes. Recovery depends on this (see `recover`). The record kinds are:
 //!
-//! - `Entry` follows the group's newest entry without a gap. `Truncate` removes the entries newer
-//!   than its index. `Purge` says that a durable snapshot covers everything up to its index.
-//! - Only the newest `Vote`, `Committed` and `Purge` count. Each segment starts with copies of
+//! - `Entry` follows the group's last entry without a gap.
+//! - `Truncate` removes the entries after its index.
+//! - `Purge` states that a durable snapshot covers all entries up to its index.
+//! - Only the latest `Vote`, `Committed` and `Purge` of a group matter. Each segment starts with copies of
 //!   them, so that older segments can be removed.
-//! - `Mark` has no meaning for a group: it proves that everything before it was on the disk.
+//! - `Mark` belongs to no group. It proves that all earlier records were fsynced.
 //!
-//! After a failed sync the log is unusable: what reached the disk is unknown, and another sync
-//! would not tell. After a full disk the log continues: nothing of the refused batch remains.
+//! After a failed fsync the log is unusable, because it is unknown what reached the disk and another fsync
+//! would not reveal it. A full disk is recoverable: nothing of the rejected batch remains.
 //!
-//! - On disk: `format.rs`, `segment.rs`.
-//! - Opening and reading: `recover.rs`, the state of the `groups.rs`, `read.rs`, `error.rs`.
+//! - On-disk format: `format.rs`, `segment.rs`.
+//! - Opening and reading: `recover.rs`, `groups.rs`, `read.rs`, `error.rs`.
 
 use std::{collections::VecDeque, io, sync::Arc};
 
@@ -40,7 +42,7 @@ use segment::{EntryRange, Segment, create_segment, full_or, smallest_volume};
 
 use crate::disk::{Disk, DiskFile, is_full};
 
-/// The group of the room's directory.
+/// Group ID of the directory shard.
 const DIRECTORY: u16 = 0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,17 +79,16 @@ pub struct Record<'a> {
     pub payload: &'a [u8],
 }
 
-/// Sizes for a large disk; on a small one they are reduced.
+/// Configuration of a write-ahead log. The sizes are upper bounds, which are scaled down on a small disk.
 #[derive(Clone, Debug)]
 pub struct WalOptions {
-    /// Random; never changes while the log exists.
+    /// Random ID of the log. It never changes while the log exists.
     pub log_id: u64,
     pub segment_bytes: u64,
-    /// Space that a new segment leaves free on the disk for snapshots, since only they allow
-    /// compaction.
+    /// Disk space to leave free when creating a segment. It is reserved for snapshots, without which the log
+    /// cannot be compacted.
     pub disk_reserve_bytes: u64,
-    /// Space at the end of a segment that is reserved for essential batches while no new segment
-    /// can be created.
+    /// Space reserved at the end of each segment for writes that must succeed even when the disk is full.
     pub essential_reserve_bytes: u64,
 }
 
@@ -102,49 +103,54 @@ impl WalOptions {
     }
 }
 
-/// The space that a batch may use.
+/// Whether a batch may use the space that is reserved for writes on a full disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Space {
     Ordinary,
-    /// Also the reserve at the end of the last segment, for batches that are essential on a full
-    /// disk.
+    /// The batch may also use the reserve at the end of the active segment. For writes that must succeed on a
+    /// full disk.
     Reserved,
 }
 
-/// The expected contents of the disk when a log is opened.
+/// Whether [`Wal::open`] creates a new log or opens an existing one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expect {
-    /// No log, or an unfinished one whose creation was interrupted.
+    /// Creates a new log. The disk must contain no log, except one whose creation was interrupted.
     Nothing,
     Log,
 }
 
-/// The result of opening a log.
+/// Summary of what recovery found and repaired when the log was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     pub records: u64,
-    /// Bytes of an unfinished batch that were truncated.
+    /// Number of bytes of a torn batch that were truncated from the end of the log.
     pub cut_bytes: u64,
-    /// Whether a segment was removed whose creation had been interrupted.
+    /// Whether recovery removed a segment whose creation had been interrupted.
     pub unfinished_segment: bool,
-    /// File and offset of the end of the log.
+    /// File name and byte offset of the end of the log, or `None` for a new log.
     pub end: Option<(String, u64)>,
 }
 
 pub struct Wal {
     disk: Arc<dyn Disk>,
     options: WalOptions,
-    /// Oldest first; the last one is written to. Never empty.
+    /// All segments, oldest first. Never empty: the last segment is the one being written.
     segments: VecDeque<Segment>,
     file: Box<dyn DiskFile>,
     groups: Groups,
-    /// Segments from this one on are kept, even if they could be compacted.
+    /// Sequence number of the first segment that a reader still needs. This and all later segments are exempt
+    /// from removal.
     retain_from: u64,
-    /// Whether the newest record is a mark.
+    /// Whether the last record is a [`RecordKind::Mark`].
     marked: bool,
-    /// See [`Self::compact`].
+    /// Whether the next append should start a new segment because the active segment is old. Set by
+    /// [`Self::compact`].
     is_active_segment_old: bool,
-    /// As of the last call of it. A purge record raises the number in `groups` before that call.
+    /// The highest index passed to [`Self::compact`] for the directory shard.
+    ///
+    /// It is tracked separately from `groups`, where a purge record raises the index before `compact` is
+    /// called.
     directory_compacted: u64,
     broken: bool,
 }
@@ -168,8 +174,8 @@ impl Wal {
                 let name = segment_name(last.sequence);
                 let mut file = disk.open(&name).map_err(|source| WalError::io("open", &name, source))?;
                 match file.allocate(last.capacity) {
-                    // Truncating the tail freed space that may be in use by now. Then writes report
-                    // a full disk.
+                    // Truncating the tail freed space that may be in use by now. In that case, later writes
+                    // report a full disk.
                     Err(error) if !is_full(&error) => return Err(WalError::io("allocate", &name, error)),
                     _ => {}
                 }
@@ -202,8 +208,10 @@ impl Wal {
         Ok((wal, recovered.report))
     }
 
-    /// Writes and syncs a batch. After `Ok` it is on the disk. After `Full` nothing of it is, and
-    /// the log continues. After `Fatal` the outcome is unknown, and every further call fails.
+    /// Writes and fsyncs a batch. On success, the batch is durable.
+    ///
+    /// After [`AppendError::Full`], nothing was written and the log remains usable. After
+    /// [`AppendError::Fatal`], the outcome is unknown and all further appends fail.
     pub fn append(&mut self, batch: &mut Batch, space: Space) -> Result<(), AppendError> {
         if self.broken {
             return Err(AppendError::Fatal(WalError::Broken));
@@ -218,8 +226,11 @@ impl Wal {
         result
     }
 
-    /// Writes a mark, unless the newest record is one. From then on, damage to earlier records is
-    /// not taken for a torn write. Called when idle and on an orderly shutdown.
+    /// Appends a mark record, which proves to recovery that all earlier records were fsynced. Does nothing if
+    /// the last record is already a mark.
+    ///
+    /// Corruption of those records is then not mistaken for a torn write. Called when the log is idle and at
+    /// graceful shutdown.
     pub fn mark(&mut self) -> Result<(), AppendError> {
         if self.marked {
             return Ok(());
@@ -255,8 +266,8 @@ impl Wal {
         match self.file.write_at(end, bytes) {
             Ok(()) => {}
             Err(error) if is_full(&error) => {
-                // A part may have been written. It must not reappear after a crash, since the batch
-                // is refused.
+                // Part of the batch may have been written. It must not reappear after a crash, because the
+                // batch is rejected.
                 let undo = self.file.zero_from(end).and_then(|()| self.file.sync_data());
                 return Err(match undo {
                     Ok(()) => AppendError::Full,
@@ -285,18 +296,21 @@ impl Wal {
         self.file.sync_data()
     }
 
-    /// Starts a new segment with space for `needed` bytes.
-    fn rotate(&mut self, needed: u64) -> Result<(), AppendError> {
+    /// Starts a new segment with space for at least `needed_bytes`.
+    fn rotate(&mut self, needed_bytes: u64) -> Result<(), AppendError> {
         let mut opening = self.carried_records();
         let (sequence, end) = (self.active().sequence + 1, self.active().end);
-        let (segment, file) = create_segment(&self.disk, &self.options, sequence, end, needed, &mut opening)?;
+        let (segment, file) =
+            create_segment(&self.disk, &self.options, sequence, end, needed_bytes, &mut opening)?;
         self.segments.push_back(segment);
         self.file = file;
-        (self.marked, self.is_active_segment_old) = (true, false);
+        self.marked = true;
+        self.is_active_segment_old = false;
         self.remove_compacted().map_err(AppendError::Fatal)
     }
 
-    /// The records that the next segment starts with: copies of the newest ones that still count.
+    /// Returns copies of each group's latest purge, vote and commit records, which every new segment starts
+    /// with.
     fn carried_records(&self) -> Batch {
         let mut batch = Batch::default();
         for (group, state) in &self.groups.0 {
@@ -316,10 +330,12 @@ impl Wal {
         batch
     }
 
-    /// Compacts a group: a durable snapshot covers everything up to `index`.
+    /// Records that a durable snapshot covers `group` up to `index`, and removes the segments that are no
+    /// longer needed.
     ///
-    /// The directory gets a snapshot at regular times. The second one within a segment ends that segment, which in a
-    /// quiet room would keep erased text for years.
+    /// The directory shard is snapshotted at regular intervals. Its second snapshot within one segment
+    /// schedules a rotation. Otherwise, the active segment of a quiet room could retain deleted messages for
+    /// years.
     pub fn compact(&mut self, group: u16, index: u64) -> Result<(), WalError> {
         if group == DIRECTORY {
             let first = self.active().entries.get(&group).map(|range| range.first);
@@ -333,22 +349,21 @@ impl Wal {
         self.remove_compacted()
     }
 
-    /// Keeps all segments from this one on, for a reader; `None` releases them.
+    /// Protects the segment with this sequence number and all later segments from removal, for a reader.
+    /// `None` lifts the protection.
     pub fn retain_from(&mut self, sequence: Option<u64>) -> Result<(), WalError> {
         self.retain_from = sequence.unwrap_or(u64::MAX);
         self.remove_compacted()
     }
 
-    /// Removes the oldest segments as long as nothing needs them.
+    /// Removes the oldest segments whose entries are all covered by snapshots and that no reader needs.
     fn remove_compacted(&mut self) -> Result<(), WalError> {
         let mut removed = false;
-        while self.segments.len() > 1
-            && self.segments[0].sequence < self.retain_from
-            && self.uncovered_entries(&self.segments[0]).next().is_none()
-        {
+        while self.can_remove_oldest_segment() {
             let file = segment_name(self.segments[0].sequence);
             self.disk.remove(&file).map_err(|source| WalError::io("remove", &file, source))?;
-            // One by one, oldest first, even across a crash: a gap would look like a lost file.
+            // Sync after each removal, so that segments disappear oldest first even across a crash. A gap
+            // would look like a lost file.
             self.disk.sync_dir().map_err(|source| WalError::io("sync", "the data directory", source))?;
             self.segments.pop_front();
             removed = true;
@@ -362,7 +377,14 @@ impl Wal {
         Ok(())
     }
 
-    /// The groups that have entries in a segment which no snapshot covers.
+    fn can_remove_oldest_segment(&self) -> bool {
+        let oldest = &self.segments[0];
+        let is_active = self.segments.len() == 1;
+        let is_needed_by_reader = oldest.sequence >= self.retain_from;
+        !is_active && !is_needed_by_reader && self.uncovered_entries(oldest).next().is_none()
+    }
+
+    /// Returns the groups whose entries in `segment` are not all covered by a snapshot, with their index ranges.
     fn uncovered_entries<'a>(&'a self, segment: &'a Segment) -> impl Iterator<Item = (u16, EntryRange)> + 'a {
         let covers = |group: &u16| self.groups.0.get(group).map_or(0, |group| group.compacted);
         segment
@@ -372,8 +394,10 @@ impl Wal {
             .map(|(group, range)| (*group, *range))
     }
 
-    /// The group whose snapshot would help most to remove the oldest segment: the one whose
-    /// uncovered entries start first in it. `None` when no finished segment waits for a snapshot.
+    /// Returns the group that needs a snapshot before the oldest segment can be removed.
+    ///
+    /// If several groups do, returns the one whose entries start first in that segment. Returns `None` if no
+    /// completed segment is waiting for a snapshot.
     pub fn compaction_blocking_group(&self) -> Option<u16> {
         if self.segments.len() < 2 {
             return None;
@@ -383,25 +407,24 @@ impl Wal {
             .map(|(group, _)| group)
     }
 
-    /// Checks whether an ordinary batch of this size would be accepted now; creates the next
-    /// segment if necessary.
-    pub fn probe_space(&mut self, needed: u64) -> Result<(), AppendError> {
+    /// Checks whether a batch of `needed_bytes` fits without using the reserve. Starts a new segment if
+    /// necessary.
+    pub fn probe_space(&mut self, needed_bytes: u64) -> Result<(), AppendError> {
         if self.broken {
             return Err(AppendError::Fatal(WalError::Broken));
         }
-        let result = self.try_probe(needed);
+        let result = self.try_probe(needed_bytes);
         self.broken |= matches!(result, Err(AppendError::Fatal(_)));
         result
     }
 
-    fn try_probe(&mut self, needed: u64) -> Result<(), AppendError> {
+    fn try_probe(&mut self, needed_bytes: u64) -> Result<(), AppendError> {
         let active = self.active();
         let (sequence, capacity) = (active.sequence, active.capacity);
-        if !self.fits(needed) {
-            return self.rotate(needed);
+        if !self.fits(needed_bytes) {
+            return self.rotate(needed_bytes);
         }
-        // An earlier write into reserved space was refused, which released the space: reserve it
-        // again.
+        // Undoing a rejected write released the segment's preallocated space, so allocate it again.
         self.file.allocate(capacity).map_err(|error| {
             full_or(error, |source| {
                 AppendError::Fatal(WalError::io("allocate", &segment_name(sequence), source))
@@ -409,13 +432,14 @@ impl Wal {
         })
     }
 
-    /// Whether the disk will be full soon. It lists the files, so it is too slow for every batch.
+    /// Returns whether the disk is nearly full. This lists the directory, so it is too slow to call for every
+    /// batch.
     pub fn is_short_of_space(&self) -> io::Result<bool> {
         let active = self.active();
         segment::is_short_of_space(&*self.disk, &self.options, active.capacity.saturating_sub(active.end))
     }
 
-    /// Whether the current segment has ordinary space for this many bytes.
+    /// Returns whether `bytes` more bytes fit in the active segment without using its reserve.
     fn fits(&self, bytes: u64) -> bool {
         let active = self.active();
         let reserve = self.options.essential_reserve_bytes.min(active.capacity / 8);
@@ -430,7 +454,7 @@ impl Wal {
         self.groups.0.iter().map(|(id, group)| (*id, group))
     }
 
-    /// Size of all segments.
+    /// Returns the total size of all segment files, in bytes.
     pub fn bytes(&self) -> u64 {
         self.segments.iter().map(|segment| segment.capacity).sum()
     }

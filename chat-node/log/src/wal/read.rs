@@ -8,7 +8,7 @@ use super::{
 };
 use crate::disk::Disk;
 
-/// A position in the log.
+/// A position in the write-ahead log: a segment's sequence number and a byte offset in that segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cursor {
     pub sequence: u64,
@@ -24,15 +24,15 @@ pub struct OwnedRecord {
     pub payload: Vec<u8>,
 }
 
-/// Bytes read from a file at a time.
+/// Number of bytes to read from a segment file at a time.
 const WINDOW_BYTES: usize = 1 << 20;
 
-/// Reads records from a position up to the end of the log at the time of its creation. Only returns
-/// records that are on the disk.
+/// An iterator over durable WAL records. It stops at the position where the log ended when the reader was
+/// created.
 pub struct Reader {
     disk: Arc<dyn Disk>,
     log_id: u64,
-    /// Sequence and end of the remaining segments, oldest first.
+    /// Sequence number and end offset of each segment that remains to be read, oldest first.
     segments: VecDeque<(u64, u64)>,
     offset: u64,
     window: Vec<u8>,
@@ -40,19 +40,19 @@ pub struct Reader {
 }
 
 impl Wal {
-    /// The position of the next batch.
+    /// Returns the position at which the next batch will be written.
     pub fn end(&self) -> Cursor {
         let active = self.segments.back().expect("there is a segment to write to");
         Cursor { sequence: active.sequence, offset: active.end }
     }
 
-    /// The position of the oldest record.
+    /// Returns the position of the oldest record.
     pub fn start(&self) -> Cursor {
         let oldest = self.segments.front().expect("there is a segment to write to");
         Cursor { sequence: oldest.sequence, offset: SEGMENT_HEADER as u64 }
     }
 
-    /// A position at or before the group's entry with this index and all later ones.
+    /// Returns a position from which a reader sees all entries of `group` from `index` onward.
     pub fn cursor_of(&self, group: u16, index: u64) -> Cursor {
         let holding = self
             .segments
@@ -71,9 +71,10 @@ impl Wal {
             .filter(|segment| segment.sequence >= from.sequence)
             .map(|segment| (segment.sequence, segment.end))
             .collect();
-        // The end of a segment that was removed since equals the start of the next.
-        let moved_on = segments.front().is_some_and(|(sequence, _)| *sequence > from.sequence);
-        let offset = if moved_on { SEGMENT_HEADER as u64 } else { from.offset };
+        // If the cursor's segment was removed, the cursor was at its end, so continue at the start of the
+        // next segment.
+        let was_removed = segments.front().is_some_and(|(sequence, _)| *sequence > from.sequence);
+        let offset = if was_removed { SEGMENT_HEADER as u64 } else { from.offset };
         Reader {
             disk: Arc::clone(&self.disk),
             log_id: self.options.log_id,
@@ -86,7 +87,8 @@ impl Wal {
 }
 
 impl Reader {
-    /// The position of the next record.
+    /// Returns the position of the next record, or `None` if the reader has no segment left, as after a read
+    /// error.
     pub fn cursor(&self) -> Option<Cursor> {
         self.segments.front().map(|(sequence, _)| Cursor { sequence: *sequence, offset: self.offset })
     }
@@ -125,16 +127,16 @@ impl Reader {
         }))
     }
 
-    /// Size of the record at the current position.
+    /// Returns the size of the record at the current position, according to its header.
     fn needed(&mut self, sequence: u64, end: u64) -> Result<usize, WalError> {
         self.fill(sequence, end, RECORD_HEADER)?;
         let at = usize::try_from(self.offset - self.window_start).expect("within the window");
         Ok(self.window.get(at..).and_then(declared_length).unwrap_or(RECORD_HEADER))
     }
 
-    /// Loads at least `needed` bytes from the current position into the window, or what the segment
-    /// has left.
-    fn fill(&mut self, sequence: u64, end: u64, needed: usize) -> Result<(), WalError> {
+    /// Ensures that the read buffer holds `needed_bytes` from the current position, or the rest of the
+    /// segment if that is less.
+    fn fill(&mut self, sequence: u64, end: u64, needed_bytes: usize) -> Result<(), WalError> {
         let window_end = self.window_start + self.window.len() as u64;
         let held = if self.window.is_empty() || self.offset < self.window_start {
             0
@@ -142,11 +144,11 @@ impl Reader {
             window_end.saturating_sub(self.offset)
         };
         let left = end - self.offset;
-        if held >= (needed as u64).min(left) {
+        if held >= (needed_bytes as u64).min(left) {
             return Ok(());
         }
         let length =
-            usize::try_from(left.min(needed.max(WINDOW_BYTES) as u64)).expect("bounded by the window");
+            usize::try_from(left.min(needed_bytes.max(WINDOW_BYTES) as u64)).expect("bounded by the window");
         let file = segment_name(sequence);
         self.window = self
             .disk

@@ -1,12 +1,16 @@
-//! Recovery of a log: finds its end, and rejects anything that a crash cannot explain.
+//! Recovery of the write-ahead log: finds the end of the log, and rejects any corruption that a crash cannot
+//! explain.
 //!
-//! A crash can leave behind two things: a last segment with an unfinished header, and, at the end
-//! of the last segment, any part of the batch that was being written, with its sectors in any
-//! order. Everything before that batch was synced before, so it is either valid or damaged. What
-//! follows an invalid record tells the two apart: each record names the offset of its batch, and
-//! everything before that offset was on the disk when it was written. A valid record of a batch
-//! that starts behind the invalid one therefore proves damage; without such a record, the invalid
-//! one is the torn tail.
+//! A crash can leave two things behind:
+//!
+//! - A last segment with an unfinished header.
+//! - Any subset of the sectors of the batch that was being written, at the end of the last segment.
+//!
+//! Everything before that batch was fsynced, so an invalid record there is corruption. The records that
+//! follow an invalid record distinguish the two cases. Each record stores the offset of its batch, and
+//! everything before that offset was durable when the record was written. A valid record whose batch starts
+//! after the invalid record therefore proves corruption. Without such a record, the invalid record is the
+//! torn tail.
 
 use std::{io, ops::Range, sync::Arc};
 
@@ -20,14 +24,14 @@ use super::{
 };
 use crate::disk::{Disk, is_full};
 
-/// The contents of the log files.
+/// The state recovered from the segment files.
 #[derive(Debug)]
 pub(super) struct Recovered {
-    /// Oldest first; empty when there is no log yet.
+    /// The recovered segments, oldest first. Empty if no log exists yet.
     pub segments: Vec<Segment>,
     pub groups: Groups,
     pub report: RecoveryReport,
-    /// The last record is a mark, so the end of the log is already proved.
+    /// Whether the last record is a [`RecordKind::Mark`], which proves that all earlier records were fsynced.
     pub marked: bool,
 }
 
@@ -39,7 +43,7 @@ pub(super) fn recover(disk: &Arc<dyn Disk>, log_id: u64) -> Result<Recovered, Wa
         let is_last = n + 1 == files.len();
         match read_header(disk, log_id, *sequence, *length) {
             Ok(header) => headers.push(header),
-            // Never the first segment: it was complete before the log was first used.
+            // The first segment cannot be unfinished, because it was completed before the log was first used.
             Err(error @ WalError::Damaged { .. }) if is_last && n > 0 => {
                 if holds_batches(disk, log_id, *sequence)? {
                     return Err(error);
@@ -58,13 +62,14 @@ pub(super) fn recover(disk: &Arc<dyn Disk>, log_id: u64) -> Result<Recovered, Wa
     for (n, header) in headers.iter().enumerate() {
         let file = segment_name(header.sequence);
         let bytes = disk.read(&file).map_err(|source| WalError::io("read", &file, source))?;
-        let following = headers.get(n + 1).map(|next| next.previous_end);
-        recovered.recover_segment(disk, header, &file, &bytes, following)?;
+        let expected_end = headers.get(n + 1).map(|next| next.previous_end);
+        recovered.recover_segment(disk, header, &file, &bytes, expected_end)?;
     }
     Ok(recovered)
 }
 
-/// Removes an unfinished log whose creation was interrupted; rejects one that was in use.
+/// Removes a log whose creation was interrupted. Returns an error if the disk contains a log that has been
+/// used.
 pub(super) fn remove_unfinished(disk: &Arc<dyn Disk>) -> Result<(), WalError> {
     for (n, (sequence, _)) in segment_files(disk)?.into_iter().enumerate() {
         let file = segment_name(sequence);
@@ -75,7 +80,8 @@ pub(super) fn remove_unfinished(disk: &Arc<dyn Disk>) -> Result<(), WalError> {
             Ok(header) => holds_batches(disk, header.log_id, sequence)?,
             Err(_) => false,
         };
-        if in_use || n > 0 || sequence != 1 {
+        let is_initial_segment = n == 0 && sequence == 1;
+        if in_use || !is_initial_segment {
             return Err(WalError::Unexpected { file });
         }
         disk.remove(&file).map_err(|source| WalError::io("remove", &file, source))?;
@@ -83,7 +89,8 @@ pub(super) fn remove_unfinished(disk: &Arc<dyn Disk>) -> Result<(), WalError> {
     Ok(())
 }
 
-/// Sequences and lengths of the segments, oldest first; without gaps.
+/// Returns the sequence number and file length of each segment, oldest first. Fails if the sequence has a
+/// gap.
 fn segment_files(disk: &Arc<dyn Disk>) -> Result<Vec<(u64, u64)>, WalError> {
     let files = disk.list().map_err(|source| WalError::io("list", "the data directory", source))?;
     let mut segments: Vec<_> =
@@ -127,7 +134,8 @@ fn read_header(
     Ok(header)
 }
 
-/// Whether a segment was in use although its header is bad.
+/// Returns whether any batch was appended to the segment after its creation. This works even if the segment
+/// header is corrupt.
 fn holds_batches(disk: &Arc<dyn Disk>, log_id: u64, sequence: u64) -> Result<bool, WalError> {
     let file = segment_name(sequence);
     let bytes = disk.read(&file).map_err(|source| WalError::io("read", &file, source))?;
@@ -136,7 +144,7 @@ fn holds_batches(disk: &Arc<dyn Disk>, log_id: u64, sequence: u64) -> Result<boo
     Ok(records_after(segment_crc, &bytes, SEGMENT_HEADER).any(|found| found.batch_start > SEGMENT_HEADER))
 }
 
-/// All valid records at or behind an offset.
+/// Returns all valid records that start at or after byte offset `from`, skipping invalid data.
 fn records_after(
     segment_crc: SegmentCrc,
     bytes: &[u8],
@@ -154,14 +162,14 @@ impl Recovered {
         header: &SegmentHeader,
         file: &str,
         bytes: &[u8],
-        following: Option<u64>,
+        expected_end: Option<u64>,
     ) -> Result<(), WalError> {
         let segment_crc = SegmentCrc::new(header.log_id, header.sequence);
         let mut segment = Segment::new(header);
         let mut offset = SEGMENT_HEADER;
         let mut last_batch = SEGMENT_HEADER;
         while let Some(found) = find(segment_crc, bytes, 0, offset) {
-            if following.is_some_and(|end| found.next as u64 > end) {
+            if expected_end.is_some_and(|end| found.next as u64 > end) {
                 break;
             }
             if found.next > bytes.len() {
@@ -173,7 +181,7 @@ impl Recovered {
             offset = found.next;
         }
         segment.end = offset as u64;
-        match following {
+        match expected_end {
             Some(end) if end == segment.end && find(segment_crc, bytes, 0, offset).is_none() => {}
             Some(_) => {
                 let what = "a record of a finished segment is invalid";
@@ -203,13 +211,13 @@ impl Recovered {
         Ok(())
     }
 
-    /// Checks what follows the last valid record of the last segment: truncates a torn batch,
-    /// rejects damage. Afterwards all recovered records are on the disk, even those that an earlier
-    /// process had left only in the page cache: the node is about to act on them.
+    /// Truncates a torn batch at the end of the last segment, or returns an error if the tail is corrupt.
     ///
-    /// `last_batch` is written again, since its flush may have been the one that failed and ended
-    /// that process. The kernel then took its pages for clean: they can be read, but no later flush
-    /// writes them.
+    /// Then fsyncs the segment. The previous process may have left records only in the page cache, and the
+    /// node is about to act on them.
+    ///
+    /// `last_batch` is rewritten first, because a failed fsync of it may have terminated the previous
+    /// process. The kernel then considers its pages clean: they can be read, but no later fsync writes them.
     fn recover_tail(
         &mut self,
         disk: &Arc<dyn Disk>,
@@ -230,11 +238,11 @@ impl Recovered {
             return Err(WalError::Damaged { file: file.to_owned(), offset: end as u64, what });
         }
         let torn = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| (last + 1).saturating_sub(end));
-        let settle = || -> io::Result<()> {
+        let repair_and_sync = || -> io::Result<()> {
             let mut open = disk.open(file)?;
             match open.write_at(begin as u64, &bytes[begin..end]) {
-                // A file system that copies on write may have no space for it. The node has to
-                // start all the same, to make space.
+                // A copy-on-write file system may have no space for the rewrite. The node must start anyway,
+                // so that it can free space.
                 Err(error) if !is_full(&error) => return Err(error),
                 Ok(()) | Err(_) => {}
             }
@@ -243,7 +251,7 @@ impl Recovered {
             }
             open.sync_data()
         };
-        settle().map_err(|source| WalError::io("clean up the end of", file, source))?;
+        repair_and_sync().map_err(|source| WalError::io("clean up the end of", file, source))?;
         self.report.cut_bytes = torn as u64;
         self.report.end = Some((file.to_owned(), end as u64));
         Ok(())

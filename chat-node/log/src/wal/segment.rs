@@ -8,18 +8,20 @@ use super::{
 };
 use crate::disk::{Disk, DiskFile, is_full};
 
-/// The smallest segment, created when the disk is nearly full, and the largest that offsets can
-/// address.
+/// Minimum size of a segment. Segments this small are created when the disk is nearly full.
 const SMALLEST_SEGMENT: u64 = 64 << 10;
+/// Maximum size of a segment, limited by the 32-bit offsets in record headers.
 const LARGEST_SEGMENT: u64 = 2 << 30;
 
-/// A segment takes at most one eighth of the disk. It can only be removed as a whole, after the
-/// next one was created: on a small disk a large one would stay forever.
+/// Limits the size of a segment to the disk size divided by this value.
+///
+/// A segment can be removed only after the next one was created. On a small disk, a large segment could
+/// therefore never be removed.
 const SEGMENTS_ON_DISK: u64 = 8;
-/// The reserve for snapshots takes at most one fourth of the disk.
+/// Limits the space reserved for snapshots to the disk size divided by this value.
 const RESERVES_ON_DISK: u64 = 4;
 
-/// The effective sizes on a given disk.
+/// The segment size and reserve sizes in bytes, scaled down to fit the disk.
 struct Sizes {
     segment: u64,
     reserve: u64,
@@ -27,10 +29,10 @@ struct Sizes {
 }
 
 impl Sizes {
-    /// `disk` is the space available to the log: what is free plus what the data directory already
-    /// uses.
-    fn on(disk: u64, options: &WalOptions) -> Self {
-        let share = |one_in: u64| (disk / one_in).max(SMALLEST_SEGMENT);
+    /// Computes the sizes for a disk. `disk_bytes` is the free space plus the space that the data directory
+    /// already uses.
+    fn on(disk_bytes: u64, options: &WalOptions) -> Self {
+        let share = |one_in: u64| (disk_bytes / one_in).max(SMALLEST_SEGMENT);
         let segment = options.segment_bytes.min(share(SEGMENTS_ON_DISK));
         Self {
             segment,
@@ -40,19 +42,26 @@ impl Sizes {
     }
 }
 
-/// Size of all files in the data directory.
+/// Returns the total size of all files in the data directory.
 fn bytes_held(disk: &dyn Disk) -> io::Result<u64> {
     Ok(disk.list()?.iter().map(|file| file.length).sum())
 }
 
-/// Whether the log can take less than half a segment, of which `in_segment` bytes are left in the current one.
-pub(super) fn is_short_of_space(disk: &dyn Disk, options: &WalOptions, in_segment: u64) -> io::Result<bool> {
+/// Returns whether less than half a segment of space remains for the log, not counting the reserve for
+/// snapshots.
+///
+/// `active_segment_free` is the number of unused bytes in the active segment.
+pub(super) fn is_short_of_space(
+    disk: &dyn Disk,
+    options: &WalOptions,
+    active_segment_free: u64,
+) -> io::Result<bool> {
     let free = disk.free_bytes()?;
     let sizes = Sizes::on(free.saturating_add(bytes_held(disk)?), options);
-    Ok(free.saturating_add(in_segment) < sizes.reserve + sizes.segment / 2)
+    Ok(free.saturating_add(active_segment_free) < sizes.reserve + sizes.segment / 2)
 }
 
-/// Free space that is needed to create a log.
+/// Returns the minimum free disk space needed to create a log, in bytes.
 pub(super) fn smallest_volume(options: &WalOptions) -> u64 {
     let sizes = Sizes::on(0, options);
     sizes.segment + sizes.reserve
@@ -62,16 +71,16 @@ pub(super) fn smallest_volume(options: &WalOptions) -> u64 {
 pub(super) struct Segment {
     pub(super) sequence: u64,
     pub(super) capacity: u64,
-    /// Offset behind the last record.
+    /// Byte offset at which the last record ends.
     pub(super) end: u64,
     pub(super) entries: BTreeMap<u16, EntryRange>,
 }
 
-/// The entries of a group in a segment.
+/// The range of log indexes that one group has in a segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntryRange {
     pub(super) first: u64,
-    /// The highest index, even if it was truncated since.
+    /// Highest entry index written to the segment, even if that entry was later truncated.
     pub(super) last: u64,
     pub(super) first_offset: u64,
 }
@@ -96,24 +105,25 @@ impl Segment {
     }
 }
 
-/// Creates a segment. It is durable, with its header and opening records, before anything else is
-/// written to it.
+/// Creates a segment file that starts with the records in `opening` and has space for `needed_bytes` more.
+///
+/// The file, its header and these records are durable when the function returns.
 pub(super) fn create_segment(
     disk: &Arc<dyn Disk>,
     options: &WalOptions,
     sequence: u64,
     previous_end: u64,
-    needed: u64,
+    needed_bytes: u64,
     opening: &mut Batch,
 ) -> Result<(Segment, Box<dyn DiskFile>), AppendError> {
-    // Without a mark the first batch could not be told from the opening records.
+    // Without a mark, the first batch could not be distinguished from the opening records.
     opening.push(0, Kind::Mark, 0, 0, |_| {});
     let name = segment_name(sequence);
     let fatal = |action, source| AppendError::Fatal(WalError::io(action, &name, source));
     let free = disk.free_bytes().map_err(|source| fatal("check the free space for", source))?;
     let held = bytes_held(&**disk).map_err(|source| fatal("list the files next to", source))?;
     let sizes = Sizes::on(free.saturating_add(held), options);
-    let least = SEGMENT_HEADER as u64 + opening.len() as u64 + needed + sizes.essential_reserve;
+    let least = SEGMENT_HEADER as u64 + opening.len() as u64 + needed_bytes + sizes.essential_reserve;
     let wanted = sizes.segment.max(least);
     assert!(wanted <= LARGEST_SEGMENT, "the caller must limit the size of batches and segments");
     let capacity = wanted.min(free.saturating_sub(sizes.reserve));
@@ -122,10 +132,10 @@ pub(super) fn create_segment(
     }
     let mut file = disk.create(&name).map_err(|source| full_or(source, |source| fatal("create", source)))?;
     let header = SegmentHeader { log_id: options.log_id, sequence, capacity, previous_end };
-    let mut begin = || -> io::Result<()> {
+    let mut preallocate = || -> io::Result<()> {
         file.allocate(capacity)?;
-        // The file has its full length before the header names it, so a file shorter than its
-        // header says was truncated.
+        // The full length is durable before the header records it. A file that is shorter than its header
+        // says was therefore truncated.
         file.sync_data()
     };
     // An abandoned file must not reappear after a crash: it would hide what was written elsewhere
@@ -134,7 +144,7 @@ pub(super) fn create_segment(
         disk.remove(&name)?;
         disk.sync_dir()
     };
-    if let Err(source) = begin() {
+    if let Err(source) = preallocate() {
         remove_file().map_err(|source| fatal("remove", source))?;
         return Err(full_or(source, |source| fatal("allocate", source)));
     }

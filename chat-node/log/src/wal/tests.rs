@@ -38,13 +38,14 @@ fn append(wal: &mut Wal, records: &[OwnedRecord]) -> Result<(), AppendError> {
     wal.append(&mut batch(records), Space::Ordinary)
 }
 
-/// All records except marks.
+/// Returns all records in the log except mark records.
 fn contents(wal: &Wal) -> Vec<OwnedRecord> {
     let records = wal.reader(wal.start()).map(|record| record.expect("what was recovered can be read"));
     records.filter(|record| record.kind != Kind::Mark).collect()
 }
 
-/// Batches with one entry for each of three groups, in sizes from zero to several sectors.
+/// Returns test batches with one entry for each of three groups. Payload sizes range from zero to several
+/// sectors.
 fn script(batches: u64) -> Vec<Vec<OwnedRecord>> {
     (1..=batches)
         .map(|n| {
@@ -101,7 +102,7 @@ fn a_torn_batch_is_truncated_and_earlier_ones_survive() {
         assert_eq!(found, whole[..found.len()], "torn at {torn_at}");
         assert!(found.len() >= 6, "torn at {torn_at}: only {} records", found.len());
         kept_counts.push(found.len());
-        // The log continues behind the last valid record.
+        // The log continues after the last valid record.
         append(&mut wal, &[entry(9, 1, b"next")]).expect("space");
         disk.crash(Loss::All);
         let (wal, report) = reopen(&disk).expect("the tail was cleaned up");
@@ -233,7 +234,7 @@ fn a_corrupt_header_is_not_taken_for_an_unfinished_segment() {
         index += 1;
         append(&mut wal, &[entry(1, index, &[1; 300])]).expect("space");
     }
-    // The newest segment holds one acknowledged batch, and no mark behind it.
+    // The last segment holds one acknowledged batch, and no mark after it.
     let name = segment_name(wal.end().sequence);
     for bit in (0..64 * 8).step_by(5) {
         let disk = disk.copy();
@@ -277,7 +278,8 @@ fn a_reader_continues_after_a_removed_segment() {
     assert_eq!(indexes.last(), Some(&2));
 }
 
-/// Runs the script until the power is cut; returns the number of acknowledged batches.
+/// Appends and compacts `batches` until the simulated power fails. Returns the number of acknowledged
+/// batches.
 fn run_until_cut(disk: &MemoryDisk, wal: &mut Wal, batches: &[Vec<OwnedRecord>]) -> usize {
     for (n, records) in batches.iter().enumerate() {
         if append(wal, records).is_err() {
@@ -364,7 +366,8 @@ fn a_failed_sync_is_fatal() {
     assert_eq!(contents(&reopen(&disk).expect("whole").0), [entry(1, 1, b"kept")]);
 }
 
-/// The batch can still be read afterwards, but no later sync would write it.
+/// After a failed fsync, the batch is still readable from the page cache, but no later fsync would write it.
+/// Recovery must therefore rewrite it.
 #[test]
 fn recovery_writes_a_batch_again_whose_sync_had_failed() {
     for before in [0, 1, 12] {

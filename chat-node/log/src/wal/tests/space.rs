@@ -59,7 +59,7 @@ fn essential_batches_use_the_reserve_on_a_full_disk() {
     assert_eq!(wal.group(1).map(|group| group.last), Some(index + 1));
 }
 
-/// With the sizes that a node uses. Each finished segment is compacted at once.
+/// Uses the default sizes, and compacts each segment as soon as it is complete.
 #[test]
 fn a_small_disk_is_reused_after_compaction() {
     for megabytes in [4_u64, 16, 64, 130] {

@@ -1,8 +1,9 @@
-//! Keys of age (<https://age-encryption.org>) as people paste and save them. No message repeats its input, which may
-//! be a private key.
+//! Lenient parsing of age keys (<https://age-encryption.org>) that users have pasted or saved to a file.
+//!
+//! Error messages never quote the input, because it may be a private key.
 
 const PRIVATE_KEY_MARKS: [&str; 3] = ["AGE-SECRET-KEY-", "AGE-PLUGIN-", "PRIVATE KEY-----"];
-/// `age-keygen` prints this before the key.
+/// Prefix that `age-keygen` prints before the public key, in lowercase.
 const PUBLIC_KEY_CAPTION: &str = "public key:";
 const POST_QUANTUM_PREFIX: &str = "age1pq1";
 
@@ -11,14 +12,17 @@ pub fn has_private_key(text: &str) -> bool {
     PRIVATE_KEY_MARKS.iter().any(|mark| text.contains(mark))
 }
 
-/// The lines of a key file with their numbers, without white space, comments and empty lines.
+/// Returns the non-empty lines of a key file with their line numbers, after removing comments and surrounding
+/// whitespace.
 pub fn key_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
     (1..).zip(lines).filter(|(_, line)| !line.is_empty())
 }
 
-/// Reads the public keys that a backup is encrypted to. Each input is a name for messages, and a text with one key
-/// or more. `decode` gets a key in lower case, and returns `None` for an invalid one.
+/// Parses the age public keys that a backup is encrypted to.
+///
+/// Each input is a pair of a name for error messages and a text with one or more keys. `decode` receives each
+/// key in lowercase, and returns `None` if it is invalid.
 pub fn recipients<R>(
     inputs: &[(String, String)],
     decode: impl Fn(&str) -> Option<R>,
@@ -29,27 +33,29 @@ pub fn recipients<R>(
              `age-keygen -y KEY_FILE` prints"
         ));
     }
-    let (mut keys, mut post_quantum) = (Vec::new(), 0);
+    let mut keys = Vec::new();
+    let mut post_quantum_count = 0;
     for (name, text) in inputs {
-        let (text, before) = (text.to_ascii_lowercase(), keys.len());
+        let text = text.to_ascii_lowercase();
+        let count_before = keys.len();
         for (number, line) in key_lines(&text) {
             let key = line.strip_prefix(PUBLIC_KEY_CAPTION).unwrap_or(line).trim_start();
             let Some(decoded) = decode(key) else {
                 let line =
                     if text.trim().contains('\n') { format!("line {number} of ") } else { String::new() };
                 return Err(format!(
-                    "{line}{name} is not a public key of age, or has a typo. Write all of what `age-keygen -y \
-                     KEY_FILE` prints (age1…). Keys of SSH and of plugins are not supported"
+                    "{line}{name} is not a public key in the age format, or has a typo. Use the full output of `age-keygen -y \
+                     KEY_FILE` (age1…). SSH keys and plugin keys are not supported"
                 ));
             };
             keys.push(decoded);
-            post_quantum += usize::from(key.starts_with(POST_QUANTUM_PREFIX));
+            post_quantum_count += usize::from(key.starts_with(POST_QUANTUM_PREFIX));
         }
-        if keys.len() == before {
+        if keys.len() == count_before {
             return Err(format!("{name} has no key. Write a public key (age1…) on a line without #"));
         }
     }
-    if (1..keys.len()).contains(&post_quantum) {
+    if (1..keys.len()).contains(&post_quantum_count) {
         return Err(format!(
             "age does not encrypt to post-quantum keys ({POST_QUANTUM_PREFIX}…) and classic ones together. Use one kind"
         ));
@@ -68,13 +74,13 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_read_as_people_paste_them() {
+    fn pasted_keys_are_parsed_leniently() {
         let texts = [" age1a\n", "Public key: age1b", "AGE1C", "# Ann\r\nage1d\r\n\r\nage1e # Bob\r\n"];
         assert_eq!(read(&texts).unwrap(), ["age1a", "age1b", "age1c", "age1d", "age1e"]);
     }
 
     #[test]
-    fn a_mistake_is_named_and_not_repeated() {
+    fn an_error_describes_the_problem_without_quoting_the_key() {
         for (text, problem) in [
             ("AGE-SECRET-KEY-1HUSH", "key 2 has a private key"),
             ("# public key: age1a\nage-secret-key-pq-1hush\n", "key 2 has a private key"),

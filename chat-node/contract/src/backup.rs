@@ -1,31 +1,36 @@
-//! Types and names that the operator and the commands `chat-node backup`, `backups` and `restore` share.
+//! Types and constants shared by the operator and the `chat-node backup`, `backups` and `restore` commands.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// GET: the room's state as a tar archive. Served at the control port, and at the admin port only if
-/// `listeners.backupsOnAdmin` allows it. 503 with a reason if the node may be behind, or is sending another backup.
-pub const BACKUP: &str = "/v1/backup";
-/// Header of that answer: the [`data_id`](crate::status::NodeStatus::data_id) of the state, if it has one.
-pub const DATA_ID_HEADER: &str = "chatroom-data-id";
-/// Gives a room the history that `restore --without-history` has left out. Served where [`BACKUP`] is, with the
-/// [`DATA_ID_HEADER`] of the backup.
+/// Admin API path that streams a backup of the room as a tar archive (GET).
 ///
-/// - POST `/v1/history/SHARD`, a catalog: 202 with the names of the chunks to send, one on each line; 200 once the room
-///   has that history; 409 if it is not what the room lacks; 503 if another node should take it.
-/// - PUT `/v1/history/SHARD/NAME`, a chunk: 200.
+/// It is served on the control port, and on the admin port only if `listeners.backupsOnAdmin` is set.
+/// Responds with 503 and a reason if the node may be lagging or is already sending a backup.
+pub const BACKUP: &str = "/v1/backup";
+/// HTTP header that carries the [`data_id`](crate::status::NodeStatus::data_id) of a backup. It is omitted if
+/// the room has no data ID.
+pub const DATA_ID_HEADER: &str = "chatroom-data-id";
+/// Admin API path prefix for uploading the message history that `restore --without-history` skipped.
+///
+/// It is served on the same ports as [`BACKUP_PATH`]. Requests carry the backup's [`DATA_ID_HEADER`].
+///
+/// - `POST /v1/history/SHARD` sends the shard's catalog. Responds with 202 and the names of the chunks to
+///   upload, one per line, or with 200 once the room has the history. 409 means that this is not the missing
+///   history, and 503 that the request should go to another node.
+/// - `PUT /v1/history/SHARD/NAME` uploads one chunk. Responds with 200.
 pub const HISTORY: &str = "/v1/history/";
-/// Precedes the data ID, with which the label in the name of a backup ends.
+/// Prefix of the data ID in a backup's file name, as in `20261225T030000Z-id_1a2b3c4d.tar.gz`.
 pub const DATA_ID_PREFIX: &str = "id_";
 
-/// End of the name of a stored backup.
+/// File extension of an unencrypted backup.
 pub const EXTENSION: &str = ".tar.gz";
-/// End of the name of an encrypted one.
+/// File extension of an encrypted backup.
 pub const ENCRYPTED_EXTENSION: &str = ".tar.gz.age";
 pub const S3_SCHEME: &str = "s3://";
 
-// Variables of AWS' own tools.
+// Standard environment variables of the AWS tools.
 pub const ACCESS_KEY_VARIABLE: &str = "AWS_ACCESS_KEY_ID";
 pub const SECRET_KEY_VARIABLE: &str = "AWS_SECRET_ACCESS_KEY";
 pub const ENDPOINT_VARIABLE: &str = "AWS_ENDPOINT_URL";
@@ -33,50 +38,51 @@ pub const REGION_VARIABLE: &str = "AWS_REGION";
 pub const CA_VARIABLE: &str = "AWS_CA_BUNDLE";
 pub const STS_VARIABLE: &str = "AWS_ENDPOINT_URL_STS";
 
-/// The report that a command that succeeded writes into the file of `--report`, as JSON.
+/// The result of a successful `backup` or `restore` command, written as JSON to the file given by `--report`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Report {
     #[serde(rename_all = "camelCase")]
     Stored {
-        /// The name of the file.
+        /// File name of the new backup.
         name: String,
-        /// RFC 3339.
+        /// When the backup was taken, in RFC 3339 format.
         taken_at: String,
         bytes: u64,
-        /// Why expired backups are still there.
+        /// The reason why expired backups could not be deleted, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         not_deleted: Option<String>,
-        /// The newest backup of each other room or history in the folder, newest first.
+        /// The newest backup of every other room or data set in the same directory, newest first.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         others: Vec<ListedBackup>,
     },
     Restored {
         name: String,
-        /// As in `Stored`; none if the backup was asked for by name.
+        /// The newest backup of every other room or data set in the same directory. Empty if the backup was
+        /// selected by name.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         others: Vec<ListedBackup>,
     },
-    /// Nothing was restored, since the room has data.
+    /// Nothing was restored because the room already has data.
     HasData,
-    /// Nothing was restored, since the folder is empty. Only with `--optional`.
+    /// Nothing was restored because the backup directory is empty. Reported only with `--optional`.
     NoBackup,
 }
 
 /// The output of `chat-node backups --output json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupList {
-    /// Oldest first.
+    /// The backups, oldest first.
     pub backups: Vec<ListedBackup>,
 }
 
-/// A backup in a folder.
+/// Metadata of one stored backup file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ListedBackup {
-    /// The name of the file.
+    /// File name of the backup.
     pub name: String,
-    /// RFC 3339.
+    /// When the backup was taken, in RFC 3339 format.
     pub taken_at: String,
     pub bytes: u64,
     pub is_encrypted: bool,
@@ -88,7 +94,7 @@ impl fmt::Display for ListedBackup {
     }
 }
 
-/// The size of a backup for people: `512 B`, `1.5 MiB`.
+/// Formats a size in human-readable form, such as `512 B` or `1.5 MiB`.
 pub fn size_text(bytes: u64) -> String {
     let units = [("GiB", 1_u64 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     match units.into_iter().find(|(_, unit)| bytes >= *unit) {

@@ -1,10 +1,11 @@
-//! Settings that a ChatRoom and a node's file have in the same form. Their comments are the descriptions in the CRD.
+//! Settings that have the same form in a ChatRoom and in a chat node's configuration file. Their doc comments
+//! become the descriptions in the CRD.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{duration::Span, sign_in_rules::SignInRule};
 
-/// A channel that exists even when nobody is in it.
+/// A permanent channel, which exists even when it has no members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -14,8 +15,9 @@ use crate::{duration::Span, sign_in_rules::SignInRule};
     "message": "the name is missing: '#' begins a comment in YAML, so write it in quotes: \"#lounge\""
 }])))]
 pub struct DeclaredChannel {
-    /// Name including the `#`, such as "#lounge"; YAML requires the quotes.
-    // Without them the value is null. The default takes that to the rule above, whose message names the cause.
+    /// Channel name including the `#`, such as "#lounge". YAML requires the quotes.
+    // Without quotes, the value is null. The default lets it reach the rule above, whose message explains the
+    // cause.
     #[cfg_attr(feature = "schema", schemars(default))]
     #[cfg_attr(feature = "schema", schemars(length(max = ChatLimits::MAX.channel_length)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
@@ -24,7 +26,8 @@ pub struct DeclaredChannel {
     }])))]
     pub name: String,
 
-    /// Topic. It is set when the channel is first declared, and again whenever this text changes.
+    /// Channel topic. It is applied when the channel is first declared, and again whenever this value
+    /// changes.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(length(max = 1000)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
@@ -33,22 +36,23 @@ pub struct DeclaredChannel {
     }])))]
     pub topic: String,
 
-    /// Managed accounts, or accounts of the identity provider, whose owners become operators of the channel
-    /// when they join.
+    /// Accounts that become channel operators when they join. Each must be a managed account or an account
+    /// from the identity provider.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = 100)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-list-type" = "set")))]
     pub operators: Vec<String>,
 
-    /// Rules for people of the identity provider. Somebody who meets one is an operator of the channel, for as
-    /// long as that is so.
+    /// Rules that grant channel operator status based on the identity provider's claims. A user is a channel
+    /// operator for as long as at least one rule matches.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = 100)))]
     pub operator_rules: Vec<SignInRule>,
 
-    /// Channel modes that are always on: C (no CTCP requests), M (only people with an account or voice write;
-    /// from feature level 5 on), R (only people with an account join), i (by invitation only), m (only operators and
-    /// people with voice write), n (only members write), s (not listed), t (only operators set the topic).
+    /// Channel modes that are always set: C (no CTCP requests), M (only signed-in or voiced users may speak;
+    /// requires feature level 5), R (only signed-in users may join), i (invite-only), m (only operators and
+    /// voiced users may speak), n (only members may speak), s (hidden from channel lists), t (only operators
+    /// may set the topic).
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = 10)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
@@ -57,7 +61,8 @@ pub struct DeclaredChannel {
     }])))]
     pub modes: String,
 
-    /// Channel key that people need to join: `/join #team KEY`. Members see it.
+    /// Channel key (password) that users need to join, as in `/join #team KEY`. It is visible to the
+    /// channel's members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = ChatLimits::MAX.key_length)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
@@ -66,7 +71,7 @@ pub struct DeclaredChannel {
     }])))]
     pub key: Option<String>,
 
-    /// Flood limit for each member as MESSAGES:SECONDS, such as "5:10". Operators and people with voice are
+    /// Flood limit for each member, as MESSAGES:SECONDS, such as "5:10". Operators and voiced users are
     /// exempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = 9)))]
@@ -77,29 +82,31 @@ pub struct DeclaredChannel {
     pub flood: Option<String>,
 }
 
-/// How much history is kept.
+/// Retention limits for the message history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-// The operator keeps the duration as it was written, so that a wrong one makes a message and not an unreadable room.
+// The operator keeps the duration as a string, so that an invalid value is reported instead of making the
+// whole ChatRoom fail to deserialize.
 #[serde(default, rename_all = "camelCase", bound(deserialize = "Duration: Deserialize<'de> + From<Span>"))]
 #[cfg_attr(feature = "schema", schemars(bound = "Duration: schemars::JsonSchema + Serialize + From<Span>"))]
 pub struct HistorySettings<Duration = Span> {
-    /// Messages older than this are dropped, such as 7d.
+    /// Maximum age of messages in the history, such as 7d. Older messages are deleted.
     pub max_age: Duration,
 
-    /// Maximum number of messages in the history of each channel, and of each pair of people.
+    /// Maximum number of messages kept for each channel and for each direct conversation.
     #[cfg_attr(feature = "schema", schemars(range(min = 0, max = MAX_HISTORY_MESSAGES)))]
     pub max_messages: u32,
 
-    /// Maximum size of all history, such as 1Gi. Each shard has an equal share; beyond it, its largest conversations lose
-    /// their oldest messages. If omitted, 64Mi for each shard.
-    // Nodes of earlier versions refuse the key.
+    /// Maximum total size of the history, such as 1Gi. The limit is divided equally among the shards. When a
+    /// shard exceeds its share, the oldest messages of its largest conversations are deleted. Defaults to
+    /// 64Mi per shard.
+    // Omitted when unset, because nodes of earlier versions reject the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(pattern(crate::history_size::PATTERN)))]
     pub max_bytes: Option<String>,
 }
 
-/// Limits that are announced to clients, as counts or in bytes.
+/// IRC length and count limits, which are advertised to clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase")]
@@ -120,7 +127,7 @@ pub struct ChatLimits {
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 400)))]
     pub topic_length: u16,
 
-    /// Maximum length of the reason of a KICK in bytes (KICKLEN).
+    /// Maximum length of a KICK reason in bytes (KICKLEN).
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 400)))]
     pub kick_length: u16,
 
@@ -132,16 +139,15 @@ pub struct ChatLimits {
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = ChatLimits::MAX.key_length)))]
     pub key_length: u16,
 
-    /// Maximum number of entries in each list of a channel (MAXLIST): bans, exceptions,
-    /// invitations.
+    /// Maximum number of entries in each of a channel's ban, exception and invite lists (MAXLIST).
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = ChatLimits::MAX.list_entries)))]
     pub list_entries: u16,
 }
 
-/// The letters of channel modes without a parameter.
+/// The letters of the channel modes that take no parameter.
 pub const CHANNEL_FLAGS: &str = "CMRimnst";
 
-/// Largest number of messages that a channel may keep.
+/// Upper bound for `maxMessages`, the number of messages kept per channel.
 pub const MAX_HISTORY_MESSAGES: u32 = 10_000_000;
 
 impl<Duration: From<Span>> Default for HistorySettings<Duration> {
@@ -151,7 +157,7 @@ impl<Duration: From<Span>> Default for HistorySettings<Duration> {
 }
 
 impl ChatLimits {
-    /// The largest values that a node accepts.
+    /// The maximum value that a chat node accepts for each limit.
     pub const MAX: Self = Self {
         nick_length: 64,
         channels_per_user: 10_000,

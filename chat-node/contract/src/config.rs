@@ -1,7 +1,7 @@
 //! The configuration file of a chat node (YAML).
 //!
 //! Every key has a default, so an empty file is a working configuration. Unknown keys are errors, so that a
-//! typo is never silently ignored. The comments of the fields are the text of `docs/configuration.md`.
+//! typo is never silently ignored. `docs/configuration.md` is generated from the doc comments of the fields.
 
 use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf};
 
@@ -22,28 +22,32 @@ use crate::{
     sign_in_rules::SignInRule,
 };
 
-/// The configuration file.
+/// The contents of a chat node's configuration file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct NodeConfig {
-    /// Network name that clients see as `NETWORK=`. The operator sets the ChatRoom's name.
+    /// IRC network name, advertised to clients as `NETWORK=`. The operator sets it to the ChatRoom's name.
     pub network: String,
-    /// Server name in the lines that the node sends: a host name, without spaces.
+    /// IRC server name, used as the source of the lines that the node sends. It must be a host name without
+    /// spaces.
     pub server_name: String,
-    /// Revision of the settings that are stored in the log: `chat`, `resumeWindow` and `log.raft.tolerate`.
-    /// If it is set, raise it with every change of them. If omitted, the node counts the changes itself.
+    /// Version number of the settings that all nodes share through the log: `chat`, `resumeWindow` and
+    /// `log.raft.tolerate`. If you set it, increase it whenever you change one of these settings. If omitted,
+    /// the node numbers the changes itself.
     pub revision: Option<u64>,
-    /// The data directory: write-ahead log, snapshots, history.
+    /// Data directory, which holds the write-ahead log, snapshots and message history.
     pub data: PathBuf,
-    /// Number of worker threads, each with its own sockets; 1 makes the server single-threaded.
+    /// Number of worker threads that serve clients. Each has its own sockets. With 1, the server is
+    /// single-threaded.
     pub workers: usize,
     pub log: LogConfig,
     pub listeners: Listeners,
     pub limits: ConnectionLimits,
     #[serde(skip_serializing_if = "Accounts::is_default")]
     pub accounts: Accounts,
-    /// Contact of the administrators, which the command ADMIN shows: one line of at most 300 bytes.
+    /// Contact information for the administrators, shown by the IRC command ADMIN. One line of at most 300
+    /// bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contact: Option<String>,
     /// Whether users see cloaked hosts instead of each other's IP addresses. Server operators see both.
@@ -51,22 +55,23 @@ pub struct NodeConfig {
     #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub hide_addresses: bool,
     pub chat: ChatSettings,
-    /// The highest feature level that this node allows for the room's log, so that a rollback to an older
-    /// version stays possible. If omitted, the log rises to the level that all nodes support. A log never
-    /// returns to a lower level.
+    /// Highest feature level (version of the log format) that this node allows the room to use. Set it to
+    /// keep a rollback to an older release possible. If omitted, the room moves to the highest level that all
+    /// nodes support. The level never decreases.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<u16>,
     /// How long a session can be resumed after its connection was lost.
     pub resume_window: Span,
-    /// Time limit for a graceful shutdown, in which the node moves its clients and saves its state.
+    /// Timeout for a graceful shutdown, during which the node moves its clients to other nodes and saves its
+    /// state.
     pub drain_deadline: Span,
-    /// Logging.
+    /// Level and format of the node's log output.
     pub telemetry: Telemetry,
 }
 
 impl NodeConfig {
-    /// The configuration without the keys that a running node reloads from its file. A change of the others
-    /// needs a restart.
+    /// Returns the part of the configuration that needs a restart to change. All reloadable keys are reset to
+    /// their defaults.
     pub fn fixed_part(&self) -> Self {
         let default = Self::default();
         let Accounts { directory, oidc, .. } = self.accounts.clone();
@@ -94,123 +99,130 @@ impl NodeConfig {
     }
 }
 
-/// Where the log is stored; exactly one of these keys.
+/// Storage backend for the room's log. Set exactly one of these keys.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub enum LogConfig {
-    /// A write-ahead log in the data directory of this node.
+    /// Stores the log in this node's data directory, without replication.
     Local {
-        /// Number of channel shards; fixed once the data directory exists.
+        /// Number of channel shards. It cannot be changed after the data directory is created.
         shards: u16,
     },
-    /// Valkey or Redis, shared by all nodes of the room; the nodes store nothing themselves.
+    /// Stores the log in a Valkey or Redis server that all nodes of the room share. The nodes store nothing
+    /// themselves.
     Valkey(StoreLog),
-    /// A PostgreSQL database, shared by all nodes of the room.
+    /// Stores the log in a PostgreSQL database that all nodes of the room share.
     Postgres(StoreLog),
-    /// A stream in NATS JetStream (2.12 or newer in a cluster, 2.9 or newer as a single server), shared by
-    /// all nodes of the room.
+    /// Stores the log in a NATS JetStream stream that all nodes of the room share. Requires NATS 2.12 or
+    /// newer for a cluster, or 2.9 or newer for a single server.
     #[serde(rename = "jetstream")]
     JetStream(JetStreamLog),
-    /// Write-ahead logs in the data directories of the room's nodes, replicated with Raft.
+    /// Stores the log in the data directories of the room's nodes, and replicates it with Raft.
     Raft(RaftLog),
 }
 
-/// A log that the nodes of a room replicate with Raft. An entry is acknowledged once it is on the
-/// disks of a majority of its shard's voters.
+/// Settings for a log that is replicated with Raft. An entry is acknowledged once a majority of its shard's
+/// voters have written it to disk.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RaftLog {
-    /// Number of channel shards; fixed once the room is bootstrapped.
+    /// Number of channel shards. It cannot be changed after the room is bootstrapped.
     pub shards: u16,
-    /// Number of nodes that may fail at the same time, f. Every shard has 2f + 1 voters once there
-    /// are as many nodes. The nodes agree on one number: that of the highest `revision`, otherwise
-    /// that of the node that started last.
+    /// Number of simultaneous node failures to tolerate, f. Each shard has 2f + 1 voters if there are enough
+    /// nodes. If the nodes' values differ, the value with the highest `revision` applies, or otherwise the
+    /// value of the node that started last.
     #[serde(default = "default_tolerated")]
     pub tolerate: u16,
-    /// Keeps the history of each shard on its voters only, so that the room can hold more than one disk.
+    /// Whether each shard's message history is stored only on that shard's voters. This lets the room keep
+    /// more history than fits on one disk.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub split_history: bool,
-    /// The `cluster.id` of the status. Gives up the history that no member of that cluster has, after a rescue or
-    /// an incomplete restore.
+    /// Accepts the loss of any message history that no member has, after an unsafe recovery or an incomplete
+    /// restore. To confirm the loss, set it to the `cluster.id` from the node's status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub abandon_history_of: Option<String>,
-    /// Unique name of this node in the room. Required, here or as `--name`.
+    /// Name of this node, unique within the room. It must be set here or with `--name`.
     #[serde(default)]
     pub name: String,
-    /// `HOST:PORT` at which the other nodes reach this node's peer listener. Required, here or as
-    /// `--advertise`.
+    /// Address (`HOST:PORT`) at which the other nodes reach this node's peer listener. It must be set here or
+    /// with `--advertise`.
     #[serde(default)]
     pub advertise: String,
-    /// `HOST:PORT` of nodes of the room. A node that is new or has moved contacts any of them
-    /// first. A host name may have several addresses.
+    /// Seed addresses (`HOST:PORT`) of the room's nodes. A node that is new or has changed its address first
+    /// contacts any one of them. A host name may resolve to several addresses.
     #[serde(default)]
     pub peers: Vec<String>,
-    /// The failure domains of this node, narrowest first. The voters of a shard are spread over
-    /// them.
+    /// Failure domains (host and zone) of this node. The voters of each shard are spread across hosts and
+    /// zones.
     #[serde(default)]
     pub domains: FailureDomains,
 }
 
-/// Where a node runs; empty means unknown.
+/// The host and zone in which a chat node runs. An empty string means unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct FailureDomains {
-    /// Host that the node runs on, such as its Kubernetes node.
+    /// Host that this chat node runs on, such as its Kubernetes node.
     pub host: String,
-    /// Zone of that host.
+    /// Availability zone that this chat node runs in.
     pub zone: String,
 }
 
-/// A log in a store that the nodes of a room share.
+/// Settings for a log in PostgreSQL, Valkey or Redis that all nodes of a room share.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct StoreLog {
-    /// Number of channel shards; fixed once the room exists in the store.
+    /// Number of channel shards. It cannot be changed after the room is created in the store.
     pub shards: u16,
-    /// Identifies the room in the store: the same for all its nodes, and different for every room.
+    /// Name that identifies the room in the store. It must be the same on all nodes of the room, and unique
+    /// among rooms.
     pub room: String,
-    /// File with the store's URL on one line, with user and password. It is reloaded for every connection, so
-    /// the password may change while the node runs. For Valkey (7.2 or newer) or Redis (6.2 or newer):
-    /// `redis://USER:PASSWORD@HOST:PORT/DATABASE`, or `rediss://` for TLS. For PostgreSQL (13 or newer):
-    /// `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`.
+    /// File that contains the store's URL on one line, including user and password. It is read for every new
+    /// connection, so the password can be rotated without a restart. For Valkey (7.2 or newer) or Redis (6.2
+    /// or newer), use `redis://USER:PASSWORD@HOST:PORT/DATABASE`, or `rediss://` for TLS. For PostgreSQL (13
+    /// or newer), use `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`.
     pub url_file: PathBuf,
-    /// CA certificates (PEM) that verify the store's certificate. If omitted, the system's CAs are used; for
-    /// PostgreSQL only if the URL has `sslmode=verify-full`. Reloaded for every connection.
+    /// File with the CA certificates (PEM) for verifying the store's certificate. It is read for every new
+    /// connection. If omitted, the system's CAs are used, but for PostgreSQL only if the URL has
+    /// `sslmode=verify-full`.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
 
-/// A log in NATS JetStream: 2.12 or newer in a cluster, 2.9 or newer as a single server.
+/// Settings for a log in NATS JetStream. Requires NATS 2.12 or newer for a cluster, or 2.9 or newer for a
+/// single server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct JetStreamLog {
-    /// Number of channel shards; fixed once the room exists in the store.
+    /// Number of channel shards. It cannot be changed after the room is created in the store.
     pub shards: u16,
-    /// Identifies the room in the store: the same for all its nodes, and different for every room.
+    /// Name that identifies the room in the store. It must be the same on all nodes of the room, and unique
+    /// among rooms.
     pub room: String,
-    /// File with the servers' URL on one line: `nats://USER:PASSWORD@HOST:PORT`, or `tls://`, with several
-    /// servers separated by commas. Reloaded for every connection.
+    /// File that contains the NATS URL on one line: `nats://USER:PASSWORD@HOST:PORT`, or `tls://` for TLS.
+    /// Separate several servers with commas. The file is read for every new connection.
     pub url_file: PathBuf,
-    /// CA certificates (PEM) that verify the servers' certificates. If omitted, the system's CAs are used.
-    /// Reloaded for every connection.
+    /// File with the CA certificates (PEM) for verifying the NATS servers' certificates. It is read for every
+    /// new connection. If omitted, the system's CAs are used.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
-    /// NATS credentials file (a JWT and its key), if the URL has no user. Reloaded for every connection.
+    /// NATS credentials file (a JWT and its key), for a URL without a user. It is read for every new
+    /// connection.
     #[serde(default)]
     pub credentials_file: Option<PathBuf>,
-    /// Number of replicas of the stream; if omitted, one for each server, but at most 3.
+    /// Number of replicas of the stream. Defaults to the number of NATS servers, up to 3.
     #[serde(default)]
     pub replicas: Option<u16>,
 }
 
 impl LogConfig {
-    /// Number of channel shards of the room.
+    /// Returns the room's number of channel shards.
     pub fn shards(&self) -> u16 {
         match self {
             Self::Local { shards }
@@ -221,7 +233,7 @@ impl LogConfig {
         }
     }
 
-    /// Number of node failures to tolerate, if the nodes replicate the log.
+    /// Returns the number of node failures to tolerate, or `None` if the log is not replicated with Raft.
     pub fn tolerate(&self) -> Option<u16> {
         match self {
             Self::Raft(raft) => Some(raft.tolerate),
@@ -230,39 +242,40 @@ impl LogConfig {
     }
 }
 
-/// Rules for accounts. The accounts themselves are in the log.
+/// Settings for user accounts and sign-in. The accounts themselves are stored in the room's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Accounts {
-    /// Whether people may register accounts.
+    /// Whether users may register their own accounts.
     pub registration: bool,
-    /// Whether only people with an account may connect.
+    /// Whether users must sign in to an account to connect.
     pub required: bool,
-    /// Directory of managed accounts, one file each: the file name is the account, and the content its
-    /// password. The files are reloaded when they change.
+    /// Directory of managed accounts, which administrators define with one file per account. The file name is
+    /// the account name, and the content is the password. The files are reloaded when they change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub directory: Option<PathBuf>,
-    /// Managed account whose password admits guests when `required` is set. Clients send it as the server
-    /// password.
+    /// Name of a managed account whose password lets guests connect when `required` is set. Guests send that
+    /// password as the IRC server password.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guests: Option<String>,
-    /// OpenID Connect (OIDC) provider that people can sign in with. The first sign-in creates the account.
+    /// OpenID Connect (OIDC) provider that users can sign in with. A user's account is created at the first
+    /// sign-in.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oidc: Option<IdentityProvider>,
-    /// Server operators: managed accounts, or accounts of the identity provider, whose owners may moderate
-    /// every channel and disconnect people, after `OPER`.
+    /// Accounts that may become server operators with `OPER`. Each must be a managed account or an account
+    /// from the identity provider. Server operators can moderate every channel and disconnect users.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub operators: Vec<String>,
-    /// Rules for people of the identity provider. Somebody who meets one may become a server operator, for as long
-    /// as that is so.
+    /// Rules that select server operators based on the identity provider's claims. A user may become a server
+    /// operator for as long as at least one rule matches.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub operator_rules: Vec<SignInRule>,
-    /// How long a browser stays signed in after a sign-in; with 0s, only as long as its tab is open.
-    #[serde(skip_serializing_if = "is_default_stay")]
+    /// How long a browser stays signed in. With 0s, it stays signed in only while the tab is open.
+    #[serde(skip_serializing_if = "is_default_stay_signed_in")]
     #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub stay_signed_in: Span,
-    /// Whether direct messages to an offline account are stored for its owner.
+    /// Whether direct messages to an offline account are stored for later delivery.
     #[serde(skip_serializing_if = "is_true")]
     #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub offline_messages: bool,
@@ -270,47 +283,54 @@ pub struct Accounts {
 
 pub const DEFAULT_STAY_SIGNED_IN: Span = Span::from_secs(30 * 86_400);
 
-fn is_default_stay(span: &Span) -> bool {
+fn is_default_stay_signed_in(span: &Span) -> bool {
     *span == DEFAULT_STAY_SIGNED_IN
 }
 
-/// An identity provider that speaks OpenID Connect.
+/// Settings for an OpenID Connect (OIDC) identity provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct IdentityProvider {
-    /// Issuer URL, as in the `iss` claim of the provider's tokens. The discovery document is fetched from
-    /// there.
+    /// Issuer URL, as it appears in the `iss` claim of the provider's tokens. The discovery document is
+    /// fetched from this URL.
     pub issuer: String,
-    /// Client ID of the room at the provider. Tokens must name it in the `aud` claim.
+    /// Client ID under which the room is registered with the provider. Tokens must contain it in their `aud`
+    /// claim.
     pub client_id: String,
     /// Claim that provides the account name at the first sign-in.
     #[serde(default = "default_username_claim")]
     pub username_claim: String,
-    /// CA certificates (PEM) that verify the provider's certificate; if omitted, the system's CAs.
+    /// File with the CA certificates (PEM) for verifying the provider's certificate. If omitted, the system's
+    /// CAs are used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
-    /// File with the client secret, which the web client needs for sign-in unless it is a public client.
+    /// File that contains the client secret. Sign-in from the web client needs it, unless the room is
+    /// registered as a public client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_file: Option<PathBuf>,
-    /// Rules of which a person must meet one to sign in. If omitted, everybody whom the provider knows may.
+    /// Rules that restrict who may sign in. A user must match at least one rule. If omitted, every user of
+    /// the provider may sign in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allow: Option<Vec<SignInRule>>,
-    /// How long the claims of a sign-in count for the rules. After that, the person signs in with the provider
-    /// again. If omitted, 7d.
+    /// How long the claims from a sign-in remain valid for the `allow` and operator rules. After this time,
+    /// the user must sign in with the provider again. Defaults to 7d.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recheck_after: Option<Span>,
-    /// Scopes that the web client asks for besides `openid`, `profile` and `email`, such as `groups`.
+    /// Additional scopes that the web client requests, such as `groups`. It always requests `openid`,
+    /// `profile` and `email`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scopes: Vec<String>,
-    /// Claim that identifies a person besides `sub`, and stays when the client ID changes. People must not be
-    /// able to choose it. If omitted, `oid` for Microsoft Entra.
+    /// Claim that identifies a user in addition to `sub`, and stays the same when the client ID changes.
+    /// Users must not be able to choose its value. Defaults to `oid` for Microsoft Entra.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id_claim: Option<String>,
-    /// Earlier issuer URLs of the same provider, whose accounts people keep. Their tokens are not accepted.
+    /// Previous issuer URLs of the same provider. Users keep the accounts that they created under these
+    /// issuers, but tokens from these issuers are not accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub previous_issuers: Vec<String>,
-    /// Accounts by name, each with the claim `sub` (or the `idClaim`) of the person who gets it at the next sign-in.
+    /// Map from account name to a user's `sub` (or `idClaim`) value. The account is linked to that user at
+    /// the user's next sign-in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub links: Option<BTreeMap<String, String>>,
 }
@@ -320,7 +340,8 @@ pub fn default_username_claim() -> String {
 }
 
 impl IdentityProvider {
-    /// The provider without the keys that a running node reloads.
+    /// Returns these settings with all reloadable keys cleared, leaving the keys that need a restart to
+    /// change.
     fn fixed_part(self) -> Self {
         Self {
             allow: None,
@@ -333,13 +354,14 @@ impl IdentityProvider {
         }
     }
 
-    /// URL of the provider's discovery document.
+    /// Returns the URL of the provider's OIDC discovery document.
     pub fn configuration_url(&self) -> String {
         format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'))
     }
 
-    /// The problem with the issuer, if any. Without TLS, anybody on the way could sign in as
-    /// anybody.
+    /// Checks that `issuer` is a well-formed HTTPS URL, or an HTTP URL on the loopback interface.
+    ///
+    /// Without TLS, an attacker on the network path could sign in as any user.
     pub fn check_issuer(issuer: &str) -> Result<(), &'static str> {
         let is_local = |rest: &str| {
             let host = rest.split(['/', ':']).next().unwrap_or_default();
@@ -350,14 +372,11 @@ impl IdentityProvider {
             Some(("http", rest)) => is_local(rest),
             _ => false,
         };
-        if is_valid
-            && issuer
-                .bytes()
-                .all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\\' | b'?' | b'#'))
-        {
+        let is_allowed = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\\' | b'?' | b'#');
+        if is_valid && issuer.bytes().all(is_allowed) {
             Ok(())
         } else {
-            Err("must be an address that begins with https://, as in the claim iss of the provider's tokens")
+            Err("must be a URL that begins with https://, as in the iss claim of the provider's tokens")
         }
     }
 }
@@ -384,27 +403,29 @@ impl Default for Accounts {
     }
 }
 
-/// Settings of the chat service. They are entries of the log, and so the same on every node.
+/// Settings of the chat service. They are stored in the room's log, so they are the same on every node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct ChatSettings {
-    /// Message of the day; may have several lines.
+    /// Message of the day. It may have several lines.
     pub motd: String,
-    /// Channels that exist even when nobody is in them.
-    #[serde(deserialize_with = "known_keys::of_each")]
+    /// Permanent channels, which exist even when they have no members.
+    #[serde(deserialize_with = "known_keys::deny_unknown_in_each")]
     pub channels: Vec<DeclaredChannel>,
-    #[serde(deserialize_with = "known_keys::of")]
+    #[serde(deserialize_with = "known_keys::deny_unknown")]
     pub history: HistorySettings,
-    #[serde(deserialize_with = "known_keys::of")]
+    #[serde(deserialize_with = "known_keys::deny_unknown")]
     pub limits: ChatLimits,
-    /// Time until a managed account without a file, a channel that is no longer declared, and messages beyond a
-    /// lowered history limit are deleted. If they return before, they are whole.
+    /// Delay before data that was removed from the settings is deleted. It applies to a managed account whose
+    /// file is gone, a channel that is no longer declared, and messages beyond a lowered history limit. If
+    /// you revert the change in time, nothing is lost.
     #[serde(skip_serializing_if = "is_default_grace_period")]
     #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub deletion_grace_period: Span,
-    /// Ids of pending deletions that need not wait, as the node's log and status show them. An id never concerns a
-    /// later deletion, so it may stay in the file.
+    /// IDs of pending deletions to carry out immediately, without waiting for the grace period. The node's
+    /// log output and status show the IDs. An ID never matches a later deletion, so it is safe to leave it in
+    /// the file.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "Vec<String>"))]
     pub delete_now: Vec<DeletionId>,
@@ -418,9 +439,9 @@ fn is_default_grace_period(span: &Span) -> bool {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Telemetry {
-    /// Log level.
+    /// Minimum severity of the messages that are logged.
     pub level: LogLevel,
-    /// Log format.
+    /// Format of the log output.
     pub format: LogFormat,
 }
 
@@ -443,26 +464,26 @@ pub enum LogFormat {
     Json,
 }
 
-/// Largest supported `tolerate`: more would need more voters than commits should wait for.
+/// Upper bound for `tolerate`. A higher value would make commits wait for too many voters.
 pub const MAX_TOLERATED: u16 = 3;
 
-/// Largest number of channel shards: enough for any expected number of nodes, and few enough for
-/// every node to follow all of them.
+/// Maximum number of channel shards. It is enough for any expected number of nodes, and low enough for every
+/// node to follow all shards.
 pub const MAX_SHARDS: u16 = 256;
 
-/// Largest number of worker threads; more must be a typo.
+/// Maximum number of worker threads. A higher value is assumed to be a typo.
 pub const MAX_WORKERS: u16 = 64;
 
-/// Largest value of the limits on the number of connections.
+/// Upper bound for `limits.maxConnections` and `limits.maxConnectionsPerAddress`.
 pub const MAX_CONNECTIONS: u32 = 1_000_000;
 
-/// Largest number of lines in the message of the day.
+/// Maximum number of lines in the message of the day.
 pub const MAX_MOTD_LINES: usize = 200;
 
-/// Largest length of a line in the message of the day.
+/// Maximum length of a line in the message of the day, in bytes.
 pub const MAX_MOTD_LINE_BYTES: usize = 400;
 
-/// Longest time that a session is kept for a client without a connection.
+/// Upper bound for `resumeWindow`, the time for which a disconnected client can resume its session.
 pub const MAX_RESUME_WINDOW: Span = Span::from_secs(30 * 86_400);
 
 pub const DEFAULT_SHARDS: u16 = 4;

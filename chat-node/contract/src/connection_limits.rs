@@ -1,34 +1,35 @@
-//! Limits of client connections, with their defaults. The key `limits` of the configuration file.
+//! Limits for client connections and their defaults: the `limits` section of the configuration file.
 
 use serde::{Deserialize, Serialize};
 
 use crate::duration::Span;
 
-/// Connection limits of this node; they are not part of the log.
+/// Limits for client connections. They apply to this node only, and are not stored in the room's log.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct ConnectionLimits {
-    /// Maximum number of client connections. Up to a tenth more are accepted from clients that resume.
+    /// Maximum number of client connections. Up to 10 % more are accepted from clients that resume a session.
     pub max_connections: u32,
-    /// Maximum number of connections from one client address; loopback is exempt.
+    /// Maximum number of connections from one IP address. Loopback addresses are exempt.
     pub max_connections_per_address: u32,
-    /// Time limit for IRC registration. A client whose nick is taken has a minute to choose another.
+    /// Timeout for completing IRC registration. A client whose nick is taken has a minute to choose another
+    /// nick.
     pub registration: Span,
-    /// The server sends PING after this time without a line from the client, or without one to it.
-    /// Many proxies close a connection after 60 seconds in which the server sent nothing.
+    /// Idle time after which the server sends PING. It applies when no line was received, and also when no
+    /// line was sent, because many proxies close a connection after 60 seconds without data from the server.
     pub ping_after: Span,
-    /// Time limit for answering a PING.
+    /// Timeout for a client's reply to PING.
     pub pong_within: Span,
-    /// Rate limit: commands that a client may send in a burst.
+    /// Number of commands that a client may send in a burst before it is rate-limited.
     pub command_burst: u32,
-    /// Rate limit: commands per second after the burst.
+    /// Sustained number of commands per second that a client may send after its burst is used up.
     pub commands_per_second: u32,
-    /// Input buffered for a client that exceeds its rate, in bytes; above that the connection is
+    /// Maximum input buffered for a rate-limited client, in bytes. If it is exceeded, the connection is
     /// closed with `Excess Flood`.
     pub max_waiting_input: usize,
-    /// Output buffered for a client that reads slowly, in bytes; above that the connection is
-    /// closed with `SendQ exceeded`.
+    /// Maximum output buffered for a slow client, in bytes. If it is exceeded, the connection is closed with
+    /// `SendQ exceeded`.
     pub max_waiting_output: usize,
 }
 

@@ -1,4 +1,6 @@
-//! Deletions that wait for their grace period: how a node lists them, and how administrators confirm them.
+//! Pending deletions: data that was removed from the settings and is kept for a grace period.
+//!
+//! A node lists them in its status, and an administrator can confirm them by ID to delete the data early.
 
 use std::{fmt, str::FromStr};
 
@@ -8,21 +10,21 @@ use crate::duration::Span;
 
 pub const DEFAULT_GRACE_PERIOD: Span = Span::from_secs(7 * 86_400);
 
-/// Number of deletions that a status names.
+/// Maximum number of pending deletions listed in a node's status.
 pub const MAX_LISTED: usize = 100;
 
 const ALL: &str = "all";
 const HISTORY: &str = "history";
 const ACCOUNT_PREFIX: &str = "account:";
 
-/// Everything that waits for its deletion.
+/// Summary of the accounts, channels and history that will be deleted when their grace period expires.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PendingDeletions {
     pub count: u32,
-    /// Confirms all of them, also those that are not listed.
+    /// An ID that confirms all pending deletions at once, including any that are not listed in `next`.
     pub all: DeletionId,
-    /// The first [`MAX_LISTED`], by deadline.
+    /// The deletions that are due first, sorted by deadline. At most [`MAX_LISTED_DELETIONS`] are listed.
     pub next: Vec<PendingDeletion>,
 }
 
@@ -30,35 +32,38 @@ pub struct PendingDeletions {
 #[serde(rename_all = "camelCase")]
 pub struct PendingDeletion {
     pub kind: DeletionKind,
-    /// Name of the account or channel. For history, the limits that are still in force.
+    /// Name of the account or channel. For [`DeletionKind::History`], a description of the limits that still
+    /// apply.
     pub name: String,
-    /// The deadline, in milliseconds since 1970.
+    /// When the grace period expires, in milliseconds since the Unix epoch.
     pub due_ms: u64,
     pub id: DeletionId,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum DeletionKind {
-    /// Messages beyond history limits that were lowered.
+    /// Messages that exceed a history limit after that limit was lowered.
     History,
-    /// A channel that is no longer declared.
+    /// A channel that was removed from the channels declared in the settings.
     Channel,
-    /// A managed account whose entry is missing or blank.
+    /// A managed account whose password file is missing or blank.
     Account,
-    /// An account whose name a managed account has taken.
+    /// An account that was replaced by a managed account with the same name.
     ReplacedAccount,
-    /// A kind of a later version.
+    /// An unknown kind, reported by a node of a newer version.
     #[serde(other)]
     Other,
 }
 
-/// `SUBJECT@TIME`: the deletions of a subject that have waited since that time or longer. So one that is left in a
-/// file does not confirm the next mistake.
+/// An ID with which an administrator confirms pending deletions, written as `SUBJECT@TIME`.
+///
+/// It matches only deletions that became pending at or before `TIME`. An ID that is left in the configuration
+/// therefore cannot confirm a later, accidental deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct DeletionId {
     subject: String,
-    /// In milliseconds since 1970.
+    /// When the deletion became pending, in milliseconds since the Unix epoch.
     pub since_ms: u64,
 }
 
@@ -119,7 +124,7 @@ impl From<DeletionId> for String {
 }
 
 impl PendingDeletions {
-    /// None if the list is empty.
+    /// Builds the summary from a list of all pending deletions. Returns `None` if the list is empty.
     pub fn of(mut all: Vec<PendingDeletion>) -> Option<Self> {
         let newest_ms = all.iter().map(|pending| pending.id.since_ms).max()?;
         let count = u32::try_from(all.len()).unwrap_or(u32::MAX);
@@ -128,7 +133,7 @@ impl PendingDeletions {
         Some(Self { count, all: DeletionId::all(newest_ms), next: all })
     }
 
-    /// The first few as words, each with the change that caused it.
+    /// Describes the first three deletions and their causes, followed by the number of remaining deletions.
     pub fn describe(&self) -> String {
         let named: Vec<String> = self.next.iter().take(3).map(PendingDeletion::describe).collect();
         match (self.count as usize).saturating_sub(named.len()) {

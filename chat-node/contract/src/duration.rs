@@ -1,4 +1,4 @@
-//! Durations in the notation `90s`, `5m`, `12h`, `7d`, `1m30s`: whole numbers, each with its unit.
+//! Durations written as `90s`, `5m`, `12h`, `7d` or `1m30s`: one or more integers, each followed by a unit.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -12,11 +12,11 @@ pub struct Span {
     seconds: u64,
 }
 
-/// Longest accepted duration: ten years. Keeps the sum of a timestamp and a duration far from an
-/// overflow.
+/// Longest accepted duration in seconds (ten years). The bound prevents overflow when a duration is added to
+/// a timestamp.
 pub const MAX_SECONDS: u64 = 10 * 365 * 86_400;
 
-/// A regular expression for the notation of [`Span`]; used in JSON schemas.
+/// Regular expression that matches the text form of a [`Span`], for use in JSON schemas.
 pub const PATTERN: &str = "^([0-9]{1,9}[smhd])+$";
 
 impl Span {
@@ -69,7 +69,8 @@ impl FromStr for Span {
     }
 }
 
-/// Digits and a unit.
+/// Parses one number with its unit, such as `30m`, into seconds. Returns `None` if it is malformed or
+/// overflows.
 fn seconds_of(part: &str) -> Option<u64> {
     let unit = match part.as_bytes().last()? {
         b's' => 1,

@@ -1,43 +1,52 @@
-//! Chooses the voters of the channel shards in a room with split history, where each vote stands for a copy of data.
+//! Chooses the voters of the channel shards in a room with split history, where each voter stores a copy of
+//! the shard's history.
 //!
-//! It starts from the present voters and moves few votes. The nodes follow it, and the operator predicts with it
-//! whether a smaller room has enough space.
+//! The algorithm starts from the current voters and changes as few as it can, because each change copies
+//! data. Chat nodes apply the result. The operator uses it to predict whether a scaled-down room has enough
+//! disk space.
 
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
 };
 
-/// A member that stays in the room.
+/// A Raft member that is not leaving the room, and can therefore be chosen as a voter.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
-    /// Empty if unknown.
+    /// Host that the member runs on, or empty if unknown.
     pub host: &'a str,
     pub zone: &'a str,
-    /// Otherwise it gets no further vote. It keeps those that it has, since most members are back soon.
+    /// Whether the member can become a voter in more shards. An unavailable member remains a voter in its
+    /// current shards, because most outages are short.
     pub is_available: bool,
 }
 
-/// Returns the voters that each shard should have: spread over hosts, then over zones, then evenly over the members.
-/// `count` says how many a shard gets, of so many members that can vote in it.
+/// Returns the target voters of each shard, starting from the `current` voters.
+///
+/// Voters are spread across hosts first, then across zones, and then evenly across members. `voter_count`
+/// maps the number of eligible members to the number of voters that a shard should have.
 pub fn voters<Id: Copy + Ord>(
-    present: &[BTreeSet<Id>],
+    current: &[BTreeSet<Id>],
     members: &BTreeMap<Id, Candidate<'_>>,
-    count: impl Fn(usize) -> usize,
+    voter_count: impl Fn(usize) -> usize,
 ) -> Vec<BTreeSet<Id>> {
     let mut placement = Placement {
         members,
-        present,
-        shards: vec![BTreeSet::new(); present.len()],
+        present: current,
+        shards: vec![BTreeSet::new(); current.len()],
         votes: members.keys().map(|id| (*id, 0)).collect(),
     };
-    for (shard, voters) in present.iter().enumerate() {
-        voters.iter().filter(|id| members.contains_key(id)).for_each(|id| placement.add(shard, *id));
+    for (shard, voters) in current.iter().enumerate() {
+        for id in voters.iter().filter(|id| members.contains_key(id)) {
+            placement.add(shard, *id);
+        }
     }
-    for shard in 0..present.len() {
-        placement.resize(shard, count(placement.shards[shard].len() + placement.takers(shard).count()));
+    for shard in 0..current.len() {
+        let eligible = placement.shards[shard].len() + placement.takers(shard).count();
+        placement.resize(shard, voter_count(eligible));
     }
-    // Each move lowers the crowding, or else the sum of the squares of the votes, so this ends.
+    // The loop terminates: each move reduces either the number of colocated voters, or the sum of the squared
+    // vote counts.
     while let Some((shard, from, to)) = placement.best_move() {
         placement.remove(shard, from);
         placement.add(shard, to);
@@ -68,12 +77,13 @@ impl<Id: Copy + Ord> Placement<'_, Id> {
         available.map(|(id, _)| *id).filter(move |id| !self.shards[shard].contains(id))
     }
 
-    /// The number of voters, apart from `without`, on the host of a member, and in its zone.
-    fn crowding(&self, shard: usize, id: Id, without: Id) -> (usize, usize) {
+    /// Counts the voters of `shard` that share a host with member `id`, and those that share its zone. The
+    /// voter `excluded` is not counted.
+    fn crowding(&self, shard: usize, id: Id, excluded: Id) -> (usize, usize) {
         let own = self.members[&id];
         let shared = |own: &str, other: &str| usize::from(!own.is_empty() && own == other);
         let others =
-            self.shards[shard].iter().filter(|other| **other != without).map(|other| self.members[other]);
+            self.shards[shard].iter().filter(|other| **other != excluded).map(|other| self.members[other]);
         others.fold((0, 0), |(host, zone), other| {
             (host + shared(own.host, other.host), zone + shared(own.zone, other.zone))
         })
@@ -95,7 +105,8 @@ impl<Id: Copy + Ord> Placement<'_, Id> {
         }
     }
 
-    /// A shard, the member that loses its vote there, and the one that gets it.
+    /// Returns the best voter replacement as `(shard, old_voter, new_voter)`, or `None` if no replacement
+    /// improves the placement.
     fn best_move(&self) -> Option<(usize, Id, Id)> {
         let mut best = None;
         for (shard, voters) in self.shards.iter().enumerate() {
@@ -108,7 +119,7 @@ impl<Id: Copy + Ord> Placement<'_, Id> {
                     }
                     let after = self.crowding(shard, to, from);
                     if after < before || (after == before && gain > 0) {
-                        // A vote that is only planned so far moves without a further copy.
+                        // Replacing a voter that is only planned so far costs no additional copy.
                         let is_free = !self.present[shard].contains(&from);
                         best = best.max(Some((after < before, is_free, gain, Reverse((shard, from, to)))));
                     }
@@ -125,15 +136,15 @@ mod tests {
 
     type Shards = Vec<BTreeSet<usize>>;
 
-    /// One member for each letter, which names its host.
+    /// Creates one member for each letter in `hosts`. The letter is the member's host.
     fn members(hosts: &str) -> BTreeMap<usize, Candidate<'_>> {
         (0..hosts.len())
             .map(|id| (id, Candidate { host: &hosts[id..=id], zone: "", is_available: true }))
             .collect()
     }
 
-    /// Carries out one shard's change at a time, in an order that `seed` decides, and plans again after each. Returns the
-    /// number of copies.
+    /// Applies the target placement one shard at a time, replanning after each, until it is stable. Returns
+    /// the number of shard copies made. `seed` determines the order of the shards.
     fn settle(shards: &mut Shards, members: &BTreeMap<usize, Candidate<'_>>, seed: usize) -> usize {
         let mut copies = 0;
         for step in 1..200 {
@@ -157,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_room_that_grows_copies_only_the_part_of_its_new_members() {
+    fn scaling_up_copies_only_the_share_of_the_new_members() {
         for seed in 0..40 {
             let mut shards = room("abcdefg", seed);
             assert!((0..7).all(|id| (6..=7).contains(&votes(&shards, id))), "{shards:?}");
@@ -167,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_away_moves_nothing_and_one_that_leaves_little_more_than_its_own() {
+    fn an_outage_moves_no_votes_and_a_removal_moves_few_extra_votes() {
         for seed in 0..40 {
             let (mut shards, mut members, id) = (room("abcdefg", seed), members("abcdefg"), seed % 7);
             members.get_mut(&id).unwrap().is_available = false;
@@ -180,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_and_zones_come_before_equal_parts() {
+    fn spreading_over_hosts_and_zones_takes_priority_over_balance() {
         let mut shards = room("aaaa", 1);
         settle(&mut shards, &members("aaaabbc"), 1);
         assert_eq!([0, 1, 2, 3, 4, 5, 6].map(|id| votes(&shards, id)), [4, 4, 4, 4, 8, 8, 16]);

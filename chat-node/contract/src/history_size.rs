@@ -1,16 +1,16 @@
-//! The limit on the size of a room's history, and how much of it is used.
+//! The size limit of a room's message history, and its current usage.
 
 use serde::{Deserialize, Serialize};
 
 pub const MIB: u64 = 1 << 20;
 
-/// The limit of a room that sets none, for each channel shard.
+/// Default history size limit per channel shard, used if the room does not set `maxBytes`.
 pub const DEFAULT_BYTES_PER_SHARD: u64 = 64 * MIB;
 
-/// A regular expression for the notation of [`parse`]; used in JSON schemas.
+/// Regular expression that matches the sizes accepted by [`parse`], for use in JSON schemas.
 pub const PATTERN: &str = r"^[0-9]{1,15}(\.[0-9]{1,3})? ?([kKMGT]i?)?B?$";
 
-/// Bytes of the limit, from a text such as `512Mi`, `1.5Gi` or `2GB`.
+/// Parses a history size limit such as `512Mi`, `1.5Gi` or `2GB` into bytes.
 pub fn parse(text: &str) -> Result<u64, String> {
     let wrong =
         || format!("`{text}` is not a size: write a number and one of Mi, Gi, Ti, M, G, T, such as 512Mi");
@@ -41,7 +41,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
     }
 }
 
-/// A size as a quantity of Kubernetes, rounded up to whole mebibytes.
+/// Formats a size as a Kubernetes quantity, rounded up to whole mebibytes.
 pub fn text(bytes: u64) -> String {
     match bytes.div_ceil(MIB) {
         mib if mib > 0 && mib.is_multiple_of(1024) => format!("{}Gi", mib / 1024),
@@ -49,20 +49,24 @@ pub fn text(bytes: u64) -> String {
     }
 }
 
-/// Rounds up to two digits of mebibytes, so that few messages change a size.
+/// Rounds a size up to two significant digits in mebibytes, so that the reported size does not change with
+/// every message.
 pub fn round_up(bytes: u64) -> u64 {
     let mib = bytes.div_ceil(MIB);
     mib.next_multiple_of(10_u64.pow(mib.checked_ilog10().unwrap_or(0).saturating_sub(1))).saturating_mul(MIB)
 }
 
-/// The history of a room, as one node has it. A message counts with its names and tags, and 160 bytes more.
+/// The size of a room's message history and its limit, as reported by one node.
+///
+/// A message's size includes its names and tags, plus 160 bytes of overhead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HistorySize {
     pub bytes: u64,
-    /// The limit that is in force. Each channel shard has an equal share of it.
+    /// The size limit currently in effect, in bytes. It is divided equally among the channel shards.
     pub max_bytes: u64,
-    /// Shards that have used their share: new messages displace ones that the other limits would keep.
+    /// Number of shards that have reached their share of the size limit. In these shards, new messages evict
+    /// old ones that the age and count limits would keep.
     pub full_shards: u16,
 }
 
@@ -77,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_read_as_people_write_them() {
+    fn common_size_notations_are_parsed() {
         for (written, bytes) in [
             ("512Mi", 512 * MIB),
             ("1.5Gi", 1536 * MIB),

@@ -1,5 +1,7 @@
-//! `deny_unknown_fields` for one place where a type is used. A node's file refuses unknown keys. The operator reads the
-//! same types, and must ignore those that a newer CRD adds.
+//! Applies `deny_unknown_fields` to a single use of a type.
+//!
+//! A chat node rejects unknown keys in its configuration file. The operator deserializes the same types, but
+//! must ignore the keys that a newer CRD adds.
 
 use std::fmt;
 
@@ -8,20 +10,23 @@ use serde::{
     de::{DeserializeSeed, Error, IntoDeserializer, MapAccess, Visitor},
 };
 
-pub(crate) fn of<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {
+pub(crate) fn deny_unknown<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
     T::deserialize(Checked(deserializer, &[]))
 }
 
-pub(crate) fn of_each<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+pub(crate) fn deny_unknown_in_each<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<Vec<T>, D::Error> {
     #[derive(Deserialize)]
     #[serde(transparent, bound = "T: Deserialize<'de>")]
-    struct Item<T>(#[serde(deserialize_with = "of")] T);
+    struct Item<T>(#[serde(deserialize_with = "deny_unknown")] T);
     Ok(Vec::<Item<T>>::deserialize(deserializer)?.into_iter().map(|item| item.0).collect())
 }
 
-/// Passes the names of a struct's fields on, to where its keys are read.
+/// A serde adapter that rejects unknown keys. It wraps each stage of deserialization, and carries the
+/// struct's field names to the stage that reads the keys.
 struct Checked<T>(T, &'static [&'static str]);
 
 impl<'de, D: Deserializer<'de>> Deserializer<'de> for Checked<D> {

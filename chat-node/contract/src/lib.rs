@@ -1,15 +1,17 @@
 //! The interface between the operator and the chat node: the node's configuration file, environment
-//! and exit codes, the admin API and the metric names.
+//! variables, exit codes, admin API and metric names.
 //!
-//! Types, constants, wording, and the rules that both must follow. The operator writes [`config::NodeConfig`] into a ConfigMap and reads
-//! [`status::NodeStatus`]; the node does the opposite. Neither binary depends on anything else of the other.
+//! This crate has the types, constants, messages and rules that both binaries need, and they share no other
+//! code. The operator writes [`config::NodeConfig`] into a ConfigMap and reads [`status::NodeStatus`]. The
+//! node does the opposite.
 //!
-//! - The file: `config.rs`, with `chat.rs`, `listeners.rs`, `connection_limits.rs`, `ports.rs`,
-//!   `sign_in_rules.rs`, `history_size.rs` and the `ranges.rs` of its numbers.
-//! - Reading it: `text.rs`, `duration.rs`, `known_keys.rs`, and `yaml.rs`, which explains mistakes.
-//! - A running node: `process.rs`, `status.rs`, `metrics.rs`, `feature_level.rs`, `deletion.rs`.
-//! - Split history: `split_history.rs`, and the `even_placement.rs` of its shards.
-//! - Backups: `backup.rs`, and `age_keys.rs` for their encryption.
+//! - Configuration: `config.rs`, `chat.rs`, `listeners.rs`, `connection_limits.rs`, `ports.rs`,
+//!   `sign_in_rules.rs` and `history_size.rs`. Valid ranges are in `ranges.rs`.
+//! - Parsing the configuration: `text.rs`, `duration.rs` and `known_keys.rs`. Error messages are in
+//!   `yaml.rs`.
+//! - A running node: `process.rs`, `status.rs`, `metrics.rs`, `feature_level.rs` and `deletion.rs`.
+//! - Split history: `split_history.rs`. Voter placement is in `even_placement.rs`.
+//! - Backups: `backup.rs`. Encryption keys are in `age_keys.rs`.
 
 pub mod age_keys;
 pub mod backup;

@@ -1,4 +1,4 @@
-//! The listeners of a chat node, as in its configuration file.
+//! The `listeners` section of a chat node's configuration file.
 
 use std::{
     fmt,
@@ -16,50 +16,54 @@ use serde::{
 
 use crate::{duration::Span, ports};
 
-/// Where the node listens. `[::]` stands for all IPv4 and IPv6 addresses, and `0.0.0.0` for all IPv4
-/// addresses, unless `--any-address` replaces it.
+/// Addresses that the node listens on. `[::]` means all IPv4 and IPv6 addresses. `0.0.0.0` means all IPv4
+/// addresses, unless `--any-address` overrides it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Listeners {
-    /// IRC over TCP. An address alone is short for `{address: …}`; `null` or `off` disables the listener.
-    #[serde(deserialize_with = "address_or_keys")]
+    /// Listener for IRC over plain TCP. A bare address is shorthand for `{address: …}`. Set it to `null` or
+    /// `off` to disable the listener.
+    #[serde(deserialize_with = "deserialize_listener")]
     pub irc: Option<TcpListener>,
-    /// IRC over TLS; disabled unless set. Its certificate is reloaded when the files change.
+    /// Listener for IRC over TLS, disabled by default. The certificate is reloaded when its files change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ircs: Option<SecureTcpListener>,
-    /// Web client and WebSocket. An address alone is short for `{address: …}`; `null` or `off` disables the
-    /// listener.
-    #[serde(deserialize_with = "address_or_keys")]
+    /// Listener for the web client and WebSocket connections. A bare address is shorthand for `{address: …}`.
+    /// Set it to `null` or `off` to disable the listener.
+    #[serde(deserialize_with = "deserialize_listener")]
     pub web: Option<WebListener>,
-    /// Web client and WebSocket over TLS; disabled unless set. Its certificate is reloaded when the files
-    /// change.
+    /// Listener for the web client and WebSocket connections over TLS, disabled by default. The certificate
+    /// is reloaded when its files change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webs: Option<SecureWebListener>,
-    /// Probes and metrics; also the admin API (`/v1/*`), unless `control` is set.
+    /// Address for health probes and metrics. It also serves the admin API (`/v1/*`) unless `control` is set.
     #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub admin: SocketAddr,
-    /// Whether everybody who reaches `admin` may fetch a backup, which contains all messages.
+    /// Whether backups can be downloaded from the `admin` address. If so, anyone who can reach that address
+    /// can read all messages.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub backups_on_admin: bool,
-    /// The admin API (`/v1/*`) over mutual TLS; disabled unless set. Its certificates are reloaded when the
-    /// files change.
+    /// Listener for the admin API (`/v1/*`) over mutual TLS, disabled by default. The certificates are
+    /// reloaded when their files change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub control: Option<ControlListener>,
-    /// Connections from the other nodes of a room with a `raft` log; disabled unless set.
+    /// Listener for Raft traffic from the room's other nodes, disabled by default. It is used with a `raft`
+    /// log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<PeerListener>,
-    /// Networks of the proxies and load balancers that may pass on client addresses: by the PROXY protocol,
-    /// or on `web` and `webs` by `Forwarded` and the `X-Forwarded-` headers. Headers from other addresses are
-    /// ignored.
+    /// Networks of the proxies and load balancers that are trusted to forward client addresses. They can use
+    /// the PROXY protocol, or on `web` and `webs` the `Forwarded` and `X-Forwarded-` headers. These headers
+    /// are ignored from any other address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "Vec<String>", extend("format" = "network")))]
     pub trusted_proxies: Vec<IpNet>,
 }
 
-/// Reads a listener; an address alone stands for one whose other keys have their defaults.
-fn address_or_keys<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
+/// Deserializes a listener from a mapping, or from a bare address with defaults for the other keys. `null`
+/// and `off` yield `None`.
+fn deserialize_listener<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
 where
     D: Deserializer<'de>,
     T: Deserialize<'de> + From<SocketAddr>,
@@ -77,7 +81,7 @@ where
             Ok(None)
         }
 
-        // YAML reads `off`, which the flags have, as false.
+        // YAML parses `off`, the spelling that the command-line flags use, as the boolean false.
         fn visit_bool<E: Error>(self, is_on: bool) -> Result<Self::Value, E> {
             self.visit_str(if is_on { "on" } else { "off" })
         }
@@ -123,8 +127,8 @@ pub struct WebListener {
     /// Address to listen on.
     #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
-    /// Origins (`https://chat.example.org`) whose pages may open a WebSocket here, in addition to the node's
-    /// own web client.
+    /// Additional origins, such as `https://chat.example.org`, whose pages may open a WebSocket to this
+    /// listener. The node's own web client is always allowed.
     #[serde(default)]
     pub allowed_origins: Vec<String>,
 }
@@ -135,95 +139,101 @@ impl From<SocketAddr> for WebListener {
     }
 }
 
-/// IRC over TLS. The files are reloaded when they change.
+/// Settings of the listener for IRC over TLS. The certificate and key are reloaded when their files change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SecureTcpListener {
     /// Address to listen on.
-    #[serde(default = "any_ircs")]
+    #[serde(default = "default_ircs_address")]
     #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
-    /// The certificate and its intermediate certificates, without the root (PEM).
+    /// File with the server certificate and its intermediate certificates (PEM), without the root
+    /// certificate.
     pub certificate_file: PathBuf,
-    /// The certificate's private key (PEM).
+    /// File with the certificate's private key (PEM).
     pub key_file: PathBuf,
-    /// How long clients that support `sts` must connect only over TLS; if omitted, `sts` is not
-    /// offered.
+    /// Duration of the IRCv3 strict transport security (`sts`) policy, during which clients must connect only
+    /// over TLS. If omitted, `sts` is not advertised.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sts_duration: Option<Span>,
-    /// The port at which clients reach this listener, if a proxy or Service in front of it uses
-    /// another one; if omitted, the port of `address`. Sent to clients that support `sts`.
+    /// TLS port advertised to clients in the `sts` policy. Set it if a proxy or Service exposes this listener
+    /// on a different port. Defaults to the port of `address`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sts_port: Option<NonZeroU16>,
 }
 
-/// Web client and WebSocket over TLS. The files are reloaded when they change.
+/// Settings of the listener for the web client and WebSocket over TLS. The certificate and key are reloaded
+/// when their files change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SecureWebListener {
     /// Address to listen on.
-    #[serde(default = "any_webs")]
+    #[serde(default = "default_webs_address")]
     #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
-    /// The certificate and its intermediate certificates, without the root (PEM).
+    /// File with the server certificate and its intermediate certificates (PEM), without the root
+    /// certificate.
     pub certificate_file: PathBuf,
-    /// The certificate's private key (PEM).
+    /// File with the certificate's private key (PEM).
     pub key_file: PathBuf,
-    /// Further origins that may open a WebSocket here, as in `listeners.web.allowedOrigins`.
+    /// Additional origins whose pages may open a WebSocket to this listener, like
+    /// `listeners.web.allowedOrigins`.
     #[serde(default)]
     pub allowed_origins: Vec<String>,
 }
 
-/// `/v1/*` over mutual TLS. The files are reloaded when they change.
+/// Settings of the listener for the admin API (`/v1/*`) over mutual TLS. The certificates and key are
+/// reloaded when their files change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ControlListener {
     /// Address to listen on.
-    #[serde(default = "any_control")]
+    #[serde(default = "default_control_address")]
     #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
-    /// The certificate and its intermediate certificates, without the root (PEM).
+    /// File with the server certificate and its intermediate certificates (PEM), without the root
+    /// certificate.
     pub certificate_file: PathBuf,
-    /// The certificate's private key (PEM).
+    /// File with the certificate's private key (PEM).
     pub key_file: PathBuf,
-    /// CA certificates (PEM) that verify the clients' certificates.
+    /// File with the CA certificates (PEM) for verifying client certificates.
     pub client_ca_file: PathBuf,
 }
 
-/// Listener for the other nodes of a room.
+/// Settings of the listener for Raft traffic from the room's other nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PeerListener {
     /// Address to listen on.
-    #[serde(default = "any_peer")]
+    #[serde(default = "default_peer_address")]
     #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
-    /// Mutual TLS between the nodes (PEM files, reloaded when they change). Without it, the node accepts
-    /// everybody who can reach the port.
+    /// Mutual TLS between the nodes. The PEM files are reloaded when they change. If omitted, the node
+    /// accepts connections from anyone who can reach the port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<PeerTls>,
 }
 
-/// Mutual TLS between nodes, for outgoing and incoming connections (PEM files).
+/// PEM files for mutual TLS between chat nodes, used for both outgoing and incoming connections.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PeerTls {
-    /// The node's certificate. It must be valid for the name `peer.chatroom.dev`, and for client and server
-    /// authentication.
+    /// File with this node's certificate. It must be valid for the name `peer.chatroom.dev`, and for both
+    /// client and server authentication.
     pub certificate_file: PathBuf,
-    /// The certificate's private key.
+    /// File with the certificate's private key.
     pub key_file: PathBuf,
-    /// CA certificates that verify the other node's certificate. These CAs must sign only for nodes
-    /// of this room.
+    /// File with the CA certificates for verifying the other nodes' certificates. These CAs must issue
+    /// certificates only to nodes of this room.
     pub ca_file: PathBuf,
 }
 
-/// The DNS name in the certificates of all nodes, whatever their addresses.
+/// The DNS name that every node's peer certificate must be valid for, regardless of the node's address.
 pub const PEER_NAME: &str = "peer.chatroom.dev";
 
 impl Default for Listeners {
@@ -246,18 +256,18 @@ pub(crate) fn any(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))
 }
 
-fn any_ircs() -> SocketAddr {
+fn default_ircs_address() -> SocketAddr {
     any(ports::IRCS)
 }
 
-fn any_webs() -> SocketAddr {
+fn default_webs_address() -> SocketAddr {
     any(ports::WEBS)
 }
 
-fn any_control() -> SocketAddr {
+fn default_control_address() -> SocketAddr {
     any(ports::CONTROL)
 }
 
-fn any_peer() -> SocketAddr {
+fn default_peer_address() -> SocketAddr {
     any(ports::PEER)
 }

@@ -1,47 +1,49 @@
 //! Names of the node's Prometheus metrics. No label ever contains a user's name.
 
-/// Info; labels `version`, and `profile`: `release` or `debug`.
+/// Info metric with the labels `version` and `profile` (`release` or `debug`).
 pub const BUILD: &str = "chat_build";
-/// Gauge; label `kind`: `tcp` or `websocket`.
+/// Gauge of open client connections, labeled by `kind` (`tcp` or `websocket`).
 pub const CONNECTIONS: &str = "chat_connections";
-/// Counter; connections refused or closed by the server; label `reason`.
+/// Counter of connections that the server rejected or closed, labeled by `reason`.
 pub const CONNECTIONS_CLOSED: &str = "chat_connections_closed";
-/// Counter; messages acknowledged to their senders.
+/// Counter of messages that were acknowledged to their senders.
 pub const MESSAGES: &str = "chat_messages";
-/// Counter; messages sent to recipients' connections.
+/// Counter of messages sent to recipients, counted once per receiving connection.
 pub const DELIVERIES: &str = "chat_deliveries";
-/// Counter; those of them that no hint announced to the node, so that its timer found them.
+/// Counter of deliveries that waited for the node's polling timer, because the node was not notified of the
+/// new message.
 pub const LATE_DELIVERIES: &str = "chat_late_deliveries";
-/// Counter; clients that resumed and had seen events which the log has lost.
+/// Counter of clients that resumed a session after seeing events that the log has since lost, for example in
+/// a store failover.
 pub const RESUMES_AFTER_LOSS: &str = "chat_resumes_after_loss";
-/// Gauge; connections whose clients wait for their turn to log in.
+/// Gauge of new connections that are queued for registration.
 pub const NEWCOMERS: &str = "chat_newcomers";
-/// Counter; clients that left before they got their session.
+/// Counter of clients that disconnected before they received a session.
 pub const LEFT_EARLY: &str = "chat_left_early";
-/// Counter; events read for clients that resumed.
+/// Counter of events that were read to catch up clients that resumed a session.
 pub const EVENTS_READ: &str = "chat_resume_events_read";
-/// Histogram, seconds; turns of the workers' loops.
+/// Histogram of the duration of one iteration of a worker's event loop, in seconds.
 pub const TURN_SECONDS: &str = "chat_turn_seconds";
-/// Histogram, seconds; from reading a client's line to receiving its entry from the log.
+/// Histogram of the time from reading a client's line to receiving its committed log entry, in seconds.
 pub const ACKNOWLEDGE_SECONDS: &str = "chat_acknowledge_seconds";
-/// Histogram, seconds; one sync of the write-ahead log.
+/// Histogram of the fsync latency of the write-ahead log, in seconds.
 pub const FLUSH_SECONDS: &str = "chat_log_flush_seconds";
-/// Gauge; position of a shard's last event; label `shard`.
+/// Gauge of the position (sequence number) of each shard's latest event, labeled by `shard`.
 pub const SHARD_POSITION: &str = "chat_shard_position";
-/// Gauge, bytes; size of the write-ahead log on disk.
+/// Gauge of the write-ahead log's size on disk, in bytes.
 pub const LOG_BYTES: &str = "chat_log_bytes";
-/// Gauge, bytes; size of the room's history, as its limit counts it.
+/// Gauge of the size of the room's message history in bytes, as counted against the size limit.
 pub const HISTORY_BYTES: &str = "chat_history_bytes";
-/// Gauge, bytes; that limit.
+/// Gauge of the size limit of the room's message history, in bytes.
 pub const HISTORY_MAX_BYTES: &str = "chat_history_max_bytes";
-/// Gauge; shards whose share of that limit is used.
+/// Gauge of the number of shards that have reached their share of the history size limit.
 pub const HISTORY_FULL_SHARDS: &str = "chat_history_full_shards";
-/// Gauge, bytes; size of the segments on the disk or in the store.
+/// Gauge of the size of the compressed history segments on disk or in the store, in bytes.
 pub const HISTORY_STORED_BYTES: &str = "chat_history_stored_bytes";
-/// Gauge; chunks of history that the node cannot read.
+/// Gauge of the number of history chunks that the node cannot read.
 pub const HISTORY_DAMAGED_CHUNKS: &str = "chat_history_damaged_chunks";
-/// Gauge; 1 while the node refuses writes.
+/// Gauge that is 1 while the node rejects writes, and 0 otherwise.
 pub const READ_ONLY: &str = "chat_read_only";
-/// Gauge, seconds since 1970; expiry of the certificate in use; label `listener`: `ircs`, `webs` or
-/// `control`.
+/// Gauge of the expiry time of the certificate in use, in Unix seconds. Labeled by `listener` (`ircs`, `webs`
+/// or `control`).
 pub const CERTIFICATE_NOT_AFTER_SECONDS: &str = "chat_certificate_not_after_seconds";

@@ -1,22 +1,23 @@
-//! How the operator starts the process of a node, and what its end means: environment variables and
-//! exit codes.
+//! Environment variables and exit codes of the chat node process.
 
-/// Overrides `log.raft.name`.
+/// Environment variable that overrides `log.raft.name`.
 pub const NAME_VARIABLE: &str = "CHAT_NODE_NAME";
-/// Overrides `log.raft.advertise`.
+/// Environment variable that overrides `log.raft.advertise`.
 pub const ADVERTISE_VARIABLE: &str = "CHAT_NODE_ADVERTISE";
-/// Overrides `log.raft.domains.host`.
+/// Environment variable that overrides `log.raft.domains.host`.
 pub const HOST_VARIABLE: &str = "CHAT_NODE_HOST";
-/// Overrides `log.raft.domains.zone`.
+/// Environment variable that overrides `log.raft.domains.zone`.
 pub const ZONE_VARIABLE: &str = "CHAT_NODE_ZONE";
-/// Replaces `0.0.0.0` in the listeners of the configuration file. With `::` a node listens on all
-/// IPv4 and IPv6 addresses, while older versions, which ignore the variable, can still use the file
-/// where the kernel has no IPv6.
+/// Environment variable whose value replaces `0.0.0.0` in the configured listener addresses.
+///
+/// With `::`, a node listens on all IPv4 and IPv6 addresses. Older versions ignore the variable, so they can
+/// still use the same configuration file on a kernel without IPv6.
 pub const ANY_ADDRESS_VARIABLE: &str = "CHAT_ANY_ADDRESS";
-/// If it is set, the node has the route [`CRASH`](crate::status::CRASH). Experiments set it in `podTemplate`, where
-/// names that begin with `CHAT_` are refused.
+/// Environment variable that enables the [`CRASH_PATH`](crate::status::CRASH_PATH) endpoint.
+///
+/// It has no `CHAT_` prefix because experiments set it through `podTemplate`, which rejects that prefix.
 pub const MAY_CRASH_VARIABLE: &str = "EXPERIMENT_MAY_CRASH";
 
-/// Exit code of a node that cannot use its configuration, which includes its store. The message on
-/// stderr names the file and the key.
+/// Exit code of a chat node whose configuration, or the store that it specifies, is unusable. The message on
+/// stderr gives the file and the key.
 pub const BAD_CONFIGURATION: u8 = 2;

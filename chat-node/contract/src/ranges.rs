@@ -1,5 +1,5 @@
-//! Ranges of the numbers and durations in a node's configuration file. The node validates with them, and the
-//! configuration reference lists them.
+//! Valid ranges of the numbers and durations in a chat node's configuration file. They are used for
+//! validation and listed in the configuration reference.
 
 use crate::{
     config::{
@@ -10,6 +10,7 @@ use crate::{
     feature_level,
 };
 
+/// The key, minimum and maximum of each numeric setting.
 const NUMBERS: &[(&str, u64, u64)] = &[
     ("workers", 1, MAX_WORKERS as u64),
     ("revision", 1, u64::MAX),
@@ -39,7 +40,7 @@ const NUMBERS: &[(&str, u64, u64)] = &[
     ("chat.history.maxMessages", 0, MAX_HISTORY_MESSAGES as u64),
 ];
 
-/// In seconds.
+/// The key, minimum and maximum of each duration setting, in seconds.
 const DURATIONS: &[(&str, u64, u64)] = &[
     ("drainDeadline", 1, 3_600),
     ("resumeWindow", 1, MAX_RESUME_WINDOW.as_secs()),
@@ -51,12 +52,13 @@ const DURATIONS: &[(&str, u64, u64)] = &[
     ("chat.history.maxAge", 1, MAX_SECONDS),
 ];
 
-/// Minimum and maximum of the number at a key, such as `limits.commandBurst`.
+/// Returns the minimum and maximum of a numeric setting such as `limits.commandBurst`, or `None` if `key` has
+/// no range.
 pub fn of_number(key: &str) -> Option<(u64, u64)> {
     find(NUMBERS, key)
 }
 
-/// Minimum and maximum of the duration at a key.
+/// Returns the minimum and maximum of a duration setting, or `None` if `key` has no range.
 pub fn of_duration(key: &str) -> Option<(Span, Span)> {
     find(DURATIONS, key).map(|(low, high)| (Span::from_secs(low), Span::from_secs(high)))
 }

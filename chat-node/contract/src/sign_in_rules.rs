@@ -1,5 +1,7 @@
-//! Rules about the people of an identity provider: who may sign in, and who is an operator. A ChatRoom and a node's
-//! file have them in the same form, and the same checks.
+//! Rules that match users by their identity provider's claims, to decide who may sign in and who is an
+//! operator.
+//!
+//! A ChatRoom and a chat node's configuration file share the rules' format and validation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,29 +12,30 @@ use crate::{
     duration::Span,
 };
 
-/// Conditions on a person's claims. A person meets the rule by meeting all of them.
+/// A set of conditions on a user's claims from the identity provider. The rule matches if all of its
+/// conditions hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-// The operator refuses unknown keys here, too: a condition that it ignored would admit more people.
+// The operator also rejects unknown keys here, because ignoring a condition would admit more users.
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[cfg_attr(feature = "schema", schemars(!deny_unknown_fields))]
 pub struct SignInRule {
-    /// Domains, one of which the claim `email` must have, such as example.org. Subdomains need an entry of their
-    /// own, such as "*.example.org".
+    /// Allowed domains of the `email` claim, such as example.org. Subdomains need their own entry, such as
+    /// "*.example.org".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domains: Option<Vec<String>>,
 
-    /// Email addresses, one of which the claim `email` must be.
+    /// Allowed email addresses. The `email` claim must be one of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub emails: Option<Vec<String>>,
 
-    /// Whether the provider must have verified the email address (claim `email_verified` or `xms_edov`). If
-    /// omitted, true in a rule with `domains` or `emails`.
+    /// Whether the provider must have verified the email address, according to the `email_verified` or
+    /// `xms_edov` claim. Defaults to true if the rule has `domains` or `emails`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub require_verified_email: Option<bool>,
 
-    /// Claims by name, each with the values of which it must have one, such as `{groups: [staff, interns]}`.
-    /// Dots lead into nested claims: `realm_access.roles`.
+    /// Map from claim name to allowed values, such as `{groups: [staff, interns]}`. Each listed claim must
+    /// have at least one of its allowed values. Use dots for nested claims, as in `realm_access.roles`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub claims: Option<BTreeMap<String, Vec<String>>>,
 }
@@ -40,7 +43,8 @@ pub struct SignInRule {
 /// Default of [`IdentityProvider::recheck_after`].
 pub const DEFAULT_RECHECK_AFTER: Span = Span::from_secs(7 * 86_400);
 
-/// Claims that say whether the claim `email` is verified: that of the standard, then that of Microsoft Entra.
+/// Claims that state whether the email address is verified: the standard OIDC claim, and Microsoft Entra's
+/// equivalent.
 pub const VERIFICATION_CLAIMS: [&str; 2] = ["email_verified", "xms_edov"];
 
 impl SignInRule {
@@ -48,7 +52,9 @@ impl SignInRule {
         self.require_verified_email.unwrap_or(self.domains.is_some() || self.emails.is_some())
     }
 
-    /// Whether the rule keeps strangers out. Anybody can have a verified address.
+    /// Returns whether the rule matches only specific users, by domain, email address or claim.
+    ///
+    /// Requiring a verified email address does not count, because anyone can have one.
     pub fn excludes_strangers(&self) -> bool {
         let mut claims = self.claims.iter().flat_map(BTreeMap::keys);
         self.domains.is_some()
@@ -56,9 +62,11 @@ impl SignInRule {
             || claims.any(|name| !VERIFICATION_CLAIMS.contains(&name.trim()))
     }
 
-    /// The first problem: its key in the rule, beginning with a dot, and the reason.
+    /// Validates the rule and returns the first error as `(field, message)`.
+    ///
+    /// The field has a leading dot, such as `.domains`, or is empty if the error concerns the whole rule.
     fn problem(&self) -> Option<(&'static str, String)> {
-        let empty = || "is empty, so nobody would meet the rule: add an entry, or remove it".to_owned();
+        let empty = || "is empty, so the rule would match no user: add an entry, or remove it".to_owned();
         if self.domains.as_ref().is_some_and(Vec::is_empty) {
             return Some((".domains", empty()));
         }
@@ -81,7 +89,7 @@ impl SignInRule {
                 "" => "has a claim without a name: write {groups: [staff]}".to_owned(),
                 "email" => "`email` may be unverified: write the addresses in emails instead".to_owned(),
                 _ if values.is_empty() || values.iter().any(|value| value.trim().is_empty()) => {
-                    format!("`{name}` lacks a value: write those that it may have, such as [staff]")
+                    format!("`{name}` has a missing value: list the allowed values, such as [staff]")
                 }
                 _ => continue,
             };
@@ -90,16 +98,18 @@ impl SignInRule {
         let has_claims = self.claims.as_ref().is_some_and(|claims| !claims.is_empty());
         let has_condition = has_claims || self.excludes_strangers() || self.requires_verified_email();
         let remedy = "set domains, emails, claims or requireVerifiedEmail: true";
-        (!has_condition).then(|| ("", format!("has no condition, so everybody would meet it: {remedy}")))
+        (!has_condition).then(|| ("", format!("has no condition, so it would match every user: {remedy}")))
     }
 }
 
-/// An entry of `domains` without what people write around it: `@Example.org.` is `example.org`.
+/// Normalizes an entry of `domains`. For example, `@Example.org.` becomes `example.org`.
 pub fn plain_domain(text: &str) -> String {
     text.trim().trim_start_matches('@').trim_end_matches('.').to_ascii_lowercase()
 }
 
-/// The domain of an email address. None if it has several `@`, which programs read in different ways.
+/// Returns the domain of an email address, or `None` if the address is malformed.
+///
+/// An address with more than one `@` counts as malformed, because parsers disagree on its domain.
 pub fn domain_of(email: &str) -> Option<&str> {
     let (local, domain) = email.split_once('@')?;
     (!local.is_empty() && is_domain(domain)).then_some(domain)
@@ -112,7 +122,8 @@ fn is_domain(text: &str) -> bool {
 }
 
 impl IdentityProvider {
-    /// Whether only people who meet a rule that keeps strangers out can sign in.
+    /// Returns whether sign-in is limited to specific users, which requires `allow` to be set and all of its
+    /// rules to be restrictive.
     pub fn excludes_strangers(&self) -> bool {
         self.allow.as_ref().is_some_and(|rules| rules.iter().all(SignInRule::excludes_strangers))
     }
@@ -120,11 +131,13 @@ impl IdentityProvider {
     fn problems(&self) -> Vec<(&'static str, String)> {
         let mut problems = Vec::new();
         if self.allow.as_ref().is_some_and(Vec::is_empty) {
-            problems.push(("allow", "is empty: add a rule, or remove it to admit everybody".to_owned()));
+            problems.push(("allow", "is empty: add a rule, or remove it to admit all users".to_owned()));
         }
         if self.recheck_after.is_some_and(|span| span.as_secs() == 0) {
-            problems
-                .push(("recheckAfter", "would end every sign-in at once: write a time such as 12h".into()));
+            problems.push((
+                "recheckAfter",
+                "would expire every sign-in immediately: use a duration such as 12h".into(),
+            ));
         }
         let is_scope =
             |text: &&String| text.trim().bytes().all(|byte| matches!(byte, b' ' | b'!' | b'#'..=b'~'));
@@ -132,7 +145,7 @@ impl IdentityProvider {
             problems.push(("scopes", format!("`{scope}` is not a scope: write a name such as groups")));
         }
         if self.id_claim.as_deref().is_some_and(|claim| claim.trim().is_empty() || may_be_address(claim)) {
-            let reason = "must name a claim that never changes and that people cannot choose, such as oid";
+            let reason = "must name a claim that never changes and that users cannot choose, such as oid";
             problems.push(("idClaim", reason.to_owned()));
         }
         for issuer in &self.previous_issuers {
@@ -144,7 +157,7 @@ impl IdentityProvider {
         for (account, subject) in self.links.iter().flatten() {
             if subject.trim().is_empty() {
                 problems
-                    .push(("links", format!("{account} lacks a value: write the claim sub of its owner")));
+                    .push(("links", format!("{account} has no value: set it to the sub claim of its owner")));
             } else if !accounts.insert(account.to_ascii_lowercase()) || !subjects.insert(subject.trim()) {
                 problems
                     .push(("links", format!("{account} or `{subject}` is listed twice: remove one entry")));
@@ -154,14 +167,14 @@ impl IdentityProvider {
     }
 }
 
-/// Whether providers are known to put email addresses into this claim.
+/// Returns whether identity providers are known to put email addresses into `claim`.
 pub fn may_be_address(claim: &str) -> bool {
     let claim = claim.trim().to_ascii_lowercase();
     claim.contains("mail") || ["preferred_username", "upn", "unique_name"].contains(&&*claim)
 }
 
 impl NodeConfig {
-    /// Every rule, with its key in the file.
+    /// Returns all sign-in and operator rules, each with its key path in the configuration file.
     pub fn sign_in_rules(&self) -> impl Iterator<Item = (String, &SignInRule)> {
         let allow = self.accounts.oidc.as_ref().and_then(|oidc| oidc.allow.as_deref()).unwrap_or_default();
         let channels = self.chat.channels.iter().enumerate();
@@ -178,7 +191,8 @@ impl NodeConfig {
         .flat_map(|(key, rules)| rules.iter().enumerate().map(move |(n, rule)| (format!("{key}[{n}]"), rule)))
     }
 
-    /// The problems of the rules and of the settings that go with them: each with its key in the file.
+    /// Validates the rules and the related identity provider settings. Returns each error as
+    /// `(key path, message)`.
     pub fn sign_in_problems(&self) -> Vec<(String, String)> {
         let of_provider = self.accounts.oidc.iter().flat_map(IdentityProvider::problems);
         let of_rules = self.sign_in_rules().filter_map(|(key, rule)| {
@@ -186,7 +200,7 @@ impl NodeConfig {
                 ("", "needs an identity provider: set accounts.oidc".to_owned())
             } else if !key.starts_with("accounts.oidc") && !rule.excludes_strangers() {
                 rule.problem().unwrap_or_else(|| {
-                    ("", "would make strangers operators: add domains, emails or claims".to_owned())
+                    ("", "would let any user become an operator: add domains, emails or claims".to_owned())
                 })
             } else {
                 rule.problem()?
@@ -213,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_that_cannot_be_meant_is_named() {
+    fn invalid_rules_are_reported() {
         for (oidc, expected) in [
             ("allow: []", "accounts.oidc.allow is empty"),
             ("allow: [{}]", "allow[0] has no condition"),
@@ -224,9 +238,9 @@ mod tests {
             ("allow: [{domains: ['a.org, b.org']}]", "is not a domain"),
             ("allow: [{domains: [ann@a.org]}]", "addresses belong in emails"),
             ("allow: [{emails: ['*@a.org']}]", "whole domains belong in domains"),
-            ("allow: [{claims: {groups: []}}]", "`groups` lacks a value"),
+            ("allow: [{claims: {groups: []}}]", "`groups` has a missing value"),
             ("allow: [{claims: {email: [ann@a.org]}}]", "may be unverified"),
-            ("recheckAfter: 0s", "recheckAfter would end"),
+            ("recheckAfter: 0s", "recheckAfter would expire"),
             ("scopes: ['']", "is not a scope"),
             ("idClaim: email", "idClaim must name a claim that never changes"),
             ("previousIssuers: [a.example]", "begins with https://"),
@@ -235,7 +249,8 @@ mod tests {
             assert!(problems(oidc, "").contains(expected), "{oidc}: {}", problems(oidc, ""));
         }
         assert!(
-            problems("", "operatorRules: [{requireVerifiedEmail: true}]").contains("strangers operators")
+            problems("", "operatorRules: [{requireVerifiedEmail: true}]")
+                .contains("any user become an operator")
         );
     }
 

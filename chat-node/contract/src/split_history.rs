@@ -1,18 +1,19 @@
-//! The part of a room's history that a node stores, and the space that more of it needs.
+//! Reports how much message history a node stores, and estimates the disk space that additional shards need.
 
 use serde::{Deserialize, Serialize};
 
 use crate::history_size::round_up;
 
+/// The message history on one node's disk, in a room where only a shard's voters keep its full history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StoredHistory {
-    /// Whether the node drops the history of shards in which it has no vote. It goes on with that after the option was
-    /// turned off, until all history fits on its disk.
+    /// Whether the node discards the history of shards in which it is not a voter. After `splitHistory` is
+    /// turned off, this stays true until the full history fits on the node's disk.
     pub is_split: bool,
-    /// Free space of its disk.
+    /// Free space on the node's disk, in bytes.
     pub free_bytes: u64,
-    /// The channel shards, in order.
+    /// The stored history of each channel shard, ordered by shard number.
     pub shards: Vec<StoredShard>,
 }
 
@@ -20,7 +21,7 @@ pub struct StoredHistory {
 #[serde(rename_all = "camelCase")]
 pub struct StoredShard {
     pub shard: u16,
-    /// Size of its segments on this disk.
+    /// Size of the shard's history segments on this node's disk, in bytes.
     pub bytes: u64,
     pub extent: HistoryExtent,
 }
@@ -29,9 +30,10 @@ pub struct StoredShard {
 pub enum HistoryExtent {
     #[default]
     Whole,
-    /// The node is to have all of it, and copies the rest as far as another has that.
+    /// The node should have the shard's full history, and is copying the missing part where another node has
+    /// it.
     Copying,
-    /// The node reads older messages from the shard's voters.
+    /// The node stores only recent messages, and reads older messages from the shard's voters.
     Newest,
 }
 
@@ -40,10 +42,12 @@ impl StoredHistory {
         self.shards.iter().map(|shard| shard.bytes).sum()
     }
 
-    /// Rounds its sizes, which change all the time.
+    /// Rounds all sizes up, so that the reported values do not change constantly.
     pub fn round(&mut self) {
         self.free_bytes = round_up(self.free_bytes);
-        self.shards.iter_mut().for_each(|shard| shard.bytes = round_up(shard.bytes));
+        for shard in &mut self.shards {
+            shard.bytes = round_up(shard.bytes);
+        }
     }
 
     pub fn shard(&self, shard: u16) -> StoredShard {
@@ -54,17 +58,21 @@ impl StoredHistory {
         self.shards.iter().filter(|found| found.extent == extent).map(|found| found.shard).collect()
     }
 
-    /// Bytes that the node has to copy for these shards, each with its whole size.
+    /// Returns the number of bytes that the node must copy to store the full history of `shards`. Each item
+    /// is a shard number and that shard's full size.
     pub fn bytes_to_copy(&self, shards: impl IntoIterator<Item = (u16, u64)>) -> u64 {
-        let lacking = |(shard, whole): (u16, u64)| match self.shard(shard) {
+        let missing_bytes = |(shard, whole): (u16, u64)| match self.shard(shard) {
             StoredShard { extent: HistoryExtent::Whole, .. } => 0,
             StoredShard { bytes, .. } => whole.saturating_sub(bytes),
         };
-        shards.into_iter().map(lacking).sum()
+        shards.into_iter().map(missing_bytes).sum()
     }
 
-    /// Bytes by which the disk is too small for these shards. A quarter of its history must stay free, for compactions
-    /// and the log. Space of shards that the node would lose does not count, since it may get free last.
+    /// Returns how many more bytes of free disk space the node needs to store the full history of `shards`,
+    /// or 0 if it fits.
+    ///
+    /// A quarter of the resulting history size must remain free for compactions and the log. Shards that the
+    /// node would drop are not subtracted, because their space may be freed last.
     pub fn shortfall(&self, shards: impl IntoIterator<Item = (u16, u64)>) -> u64 {
         match self.bytes_to_copy(shards) {
             0 => 0,
@@ -73,7 +81,7 @@ impl StoredHistory {
     }
 }
 
-/// `shard 3`, or `shards 3, 5`.
+/// Formats a list of shard numbers for a message, such as `shard 3` or `shards 3, 5`.
 pub fn name_shards(shards: &[u16]) -> String {
     let numbers: Vec<_> = shards.iter().map(u16::to_string).collect();
     format!("shard{} {}", if shards.len() == 1 { "" } else { "s" }, numbers.join(", "))

@@ -8,187 +8,220 @@ use crate::{
     split_history::{StoredHistory, name_shards},
 };
 
-/// The reason of a node that is read-only although its log would accept writes.
+/// Value of [`NodeStatus::reason`] when a node is read-only because it is out of memory, although its log
+/// would accept writes.
 pub const OUT_OF_MEMORY: &str = "this node is out of memory: an administrator should raise its memory limit";
 
-/// 200 while the node's event loops and its storage thread are running; says nothing about quorum.
+/// Path of the liveness probe. Responds with 200 while the node's event loops and storage thread are running,
+/// regardless of quorum.
 pub const LIVEZ: &str = "/livez";
-/// 200 when clients can join and talk on this node; otherwise 503 with a reason in the body.
+/// Path of the readiness probe. Responds with 200 if clients can join and chat on this node, and otherwise
+/// with 503 and a reason.
 pub const READYZ: &str = "/readyz";
-/// Prometheus text format.
+/// Path that serves metrics in the Prometheus text format.
 pub const METRICS: &str = "/metrics";
-/// POST: the process ends at once, without an answer, as if it was killed. For experiments: Kubernetes cannot end a
-/// container without a SIGTERM. Exists only with [`MAY_CRASH_VARIABLE`](crate::process::MAY_CRASH_VARIABLE).
+/// Path that makes the process exit immediately, without a response, as if it had been killed (POST).
+///
+/// Experiments use it because Kubernetes cannot stop a container without SIGTERM. It exists only if
+/// [`ALLOW_CRASH_VARIABLE`](crate::process::ALLOW_CRASH_VARIABLE) is set.
 pub const CRASH: &str = "/crash";
-/// [`NodeStatus`] as JSON. With `?watch`, one JSON document per line: immediately, after every
-/// change, and at least every second.
+/// Path that serves the [`NodeStatus`] as JSON.
+///
+/// With `?watch`, it streams one JSON document per line: immediately, after every change, and at least once
+/// per second.
 pub const STATUS: &str = "/v1/status";
-/// POST [`BootstrapRequest`]: bootstraps the room on this node, whose data directory must be empty.
-/// Nodes that start later ask this one to let them join. 202 when the bootstrap starts, 200 when it
-/// was already done, otherwise 409 with a reason. Call it only once for each room: a second
-/// bootstrap creates a second room.
+/// Path that bootstraps the room's Raft cluster on this node (POST with a [`BootstrapRequest`]).
+///
+/// The node's data directory must be empty. Nodes that start later join through this node. Call it only once
+/// per room, because a second bootstrap creates a separate cluster.
+///
+/// Responds with 202 if the bootstrap starts, 200 if it was already done, and otherwise 409 with a reason.
 pub const BOOTSTRAP: &str = "/v1/found";
-/// DELETE `/v1/members/ID` (hexadecimal): the member hands its shards over to others, then leaves
-/// the cluster. 202 when the removal is accepted, 200 when it was accepted before, 404 when there
-/// is no such member, 409 when it is the last one that stays, or the others cannot take over its history.
-/// [`Cluster::members`] shows when it is
-/// done. Any node accepts the request. The member serves clients until its votes are handed over,
-/// which needs a majority of the members that stay.
+/// Path prefix for removing a Raft member: `DELETE /v1/members/ID`, with the ID in hexadecimal.
+///
+/// Any node accepts the request. The member hands its shards over to other members and then leaves the
+/// cluster. It serves clients until the handover is complete, which needs a majority of the remaining
+/// members. [`Cluster::members`] shows when the removal is done.
+///
+/// - 202: the removal was accepted.
+/// - 200: the removal had already been accepted.
+/// - 404: there is no such member.
+/// - 409: it is the last remaining member, or the other members cannot take over its history.
 pub const MEMBERS: &str = "/v1/members/";
-/// POST, without a body: this node transfers the leadership of its shards to other members, and
-/// gets none back for half a minute. 200 when it leads no shard that has another voter, 503 when no
-/// other member takes over.
+/// Path that makes this node transfer the leadership of all its shards to other members (POST without a
+/// body).
+///
+/// Leadership is not transferred back for 30 seconds. Responds with 200 once the node leads no shard that has
+/// another voter, or with 503 if no other member takes over.
 pub const TRANSFER_LEADER: &str = "/v1/transfer-leader";
 
-/// POST [`UnsafeRecoveryRequest`], when most disks of a shard are permanently lost: the member
-/// continues alone with the data it holds, as a new cluster. It restarts its process by itself to
-/// do so. [`Cluster::loss`] shows beforehand what will be lost. 202 when the recovery is accepted,
-/// 200 when it was accepted before. 409 with a reason when no shard has lost its majority, when
-/// another member holds more, or when the body names another member or cluster.
+/// Path that starts an unsafe recovery after a shard has permanently lost its quorum (POST with an
+/// [`UnsafeRecoveryRequest`]).
+///
+/// The member restarts itself and forms a new single-member cluster from the data that it has.
+/// [`Cluster::loss`] shows in advance what will be lost.
+///
+/// - 202: the recovery was accepted.
+/// - 200: the recovery had already been accepted.
+/// - 409, with a reason: no shard has lost its quorum, another member has more data, or the body specifies a
+///   different member or cluster.
 pub const UNSAFE_RECOVERY: &str = "/v1/rescue";
 
-/// POST [`MoveClientsRequest`]: this node sends clients to other nodes. Only those that can resume
-/// are moved, since they lose nothing. 202 with no body; the status shows the effect.
+/// Path that makes this node move clients to other nodes (POST with a [`MoveClientsRequest`]).
+///
+/// Only clients that can resume their session are moved, because they lose nothing. Responds with 202 and no
+/// body. The node's status shows the progress.
 pub const MOVE_CLIENTS: &str = "/v1/move-clients";
 
-/// POST [`HibernateRequest`]: all nodes of the room are about to be stopped. If this node gets its signal in time,
-/// it tells its clients so instead of sending them to other nodes, and transfers no leadership. 202.
+/// Path that announces that all nodes of the room are about to be stopped (POST with a [`HibernateRequest`]).
+/// Responds with 202.
+///
+/// If the shutdown signal arrives in time, the node tells its clients that the room is hibernating. It does
+/// not move them to other nodes or transfer leadership.
 pub const HIBERNATE: &str = "/v1/hibernate";
 
-/// Body of [`HIBERNATE`].
+/// Request body for [`HIBERNATE_PATH`], which announces that all nodes of the room are about to be stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct HibernateRequest {
-    /// A later signal is an ordinary one, since the hibernation may have been called off.
+    /// Number of seconds for which the announcement is valid. A later shutdown signal causes a normal
+    /// shutdown, because the hibernation may have been canceled.
     pub within_seconds: u32,
 }
 
-/// Body of [`MOVE_CLIENTS`].
+/// Request body for [`MOVE_CLIENTS_PATH`], which moves clients to other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct MoveClientsRequest {
-    /// How many of the [`NodeStatus::movable`] clients may stay.
+    /// Number of [`NodeStatus::movable`] clients that may stay on this node.
     pub keep: u32,
-    /// How many are moved each second at most.
+    /// Maximum number of clients to move per second.
     pub per_second: u32,
 }
 
-/// Body of [`BOOTSTRAP`].
+/// Request body for [`BOOTSTRAP_PATH`], which bootstraps the room's Raft cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BootstrapRequest {
-    /// The member to bootstrap, as in its status. If the node has a different disk by now, the
-    /// request is refused.
+    /// ID of the member to bootstrap, from [`NodeStatus::member`]. The request is rejected if the node's
+    /// disk, and thus its ID, has changed.
     pub member: String,
 }
 
-/// Body of [`UNSAFE_RECOVERY`].
+/// Request body for [`UNSAFE_RECOVERY_PATH`], which forms a new cluster after the loss of quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct UnsafeRecoveryRequest {
-    /// The member that continues, as in its status.
+    /// ID of the surviving member that forms the new cluster, from [`NodeStatus::member`].
     pub member: String,
-    /// The [`Cluster::id`] of the cluster to abandon, with all data on the other disks. A request
-    /// that is repeated later names an old cluster and has no effect.
+    /// The [`Cluster::id`] of the cluster to abandon, along with all data on the other members' disks.
+    /// Recovery changes the ID, so repeating the request later has no effect.
     #[serde(rename = "givesUp")]
     pub abandoned_cluster: String,
 }
 
-/// The status of a node, as it sees itself.
+/// The status that a chat node reports about itself through the admin API.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeStatus {
-    /// Version of the program.
+    /// Version of the chat node binary.
     pub version: String,
-    /// Random number, hexadecimal. On a node that stores its log on its own disk it is in the data
-    /// directory, so that another number means another or an emptied disk. Otherwise every process
-    /// has its own. Empty until the log is open.
+    /// The node's member ID, a random number in hexadecimal. Empty until the log is open.
+    ///
+    /// A node that keeps its log on its own disk stores the ID in the data directory, so a new ID means that
+    /// the disk was replaced or wiped. Other nodes generate a new ID at every start.
     pub member: String,
     pub state: NodeState,
-    /// Readable reason for `state`; empty while serving.
+    /// Human-readable reason for `state`. Empty while the node is serving.
     pub reason: String,
-    /// Open client connections, whether registered or not.
+    /// Number of open client connections, including unregistered ones.
     pub connections: u32,
-    /// Whether the node has just refused connections because it is full, and still is nearly so.
+    /// Whether the node recently rejected connections because it was at its connection limit, and is still
+    /// close to that limit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_overrun: bool,
-    /// Connections whose clients can continue on another node without losing anything. Absent while a
-    /// crowd is connecting, when nobody should move, and on nodes that do not know [`MOVE_CLIENTS`].
+    /// Number of connections whose clients can resume on another node without losing anything.
+    ///
+    /// `None` during a surge of new connections, when no client should be moved, and on versions without
+    /// [`MOVE_CLIENTS_PATH`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub movable: Option<u32>,
-    /// Messages delivered to clients per second, averaged over the last seconds. Absent on nodes that
-    /// do not measure it.
+    /// Messages delivered to clients per second, averaged over the last few seconds. `None` if the node does
+    /// not measure it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deliveries_per_second: Option<u32>,
-    /// CPU that the node uses, in thousandths of a core, averaged over the last seconds; 0 while it
-    /// starts. Absent on nodes that do not measure it.
+    /// CPU usage in millicores, averaged over the last few seconds. It is 0 during startup, and `None` if the
+    /// node does not measure it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_millicores: Option<u32>,
-    /// How late the node is for what its clients send, 99 of 100 times, because it is busy or gets no CPU; 0
-    /// while it starts. Absent on nodes that do not measure it.
+    /// 99th percentile of the time that client input waits because the node is busy or starved of CPU. It is
+    /// 0 during startup, and `None` if the node does not measure it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delay_milliseconds: Option<u32>,
-    /// Sessions that are connected or can still be resumed.
+    /// Number of sessions that are connected or can still be resumed.
     pub sessions: u32,
-    /// Sessions without a connection that can still be resumed.
+    /// Number of disconnected sessions that can still be resumed.
     pub detached: u32,
     pub users: u32,
     pub channels: u32,
-    /// The newest revision of the chat settings that all shards have applied.
+    /// The latest revision of the chat settings that all shards have applied.
     pub settings_revision: u64,
-    /// The `revision` of the configuration file that the node runs with, or 0. Missing for versions that read the file
-    /// only when they start.
+    /// The `revision` of the configuration file that the node has loaded, or 0 if the file sets none. `None`
+    /// on versions that read the file only at startup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config_revision: Option<u64>,
-    /// Feature level of the log: programs that do not support it cannot read the log. 0 at the
-    /// beginning.
+    /// The log's feature level (format version), initially 0. A binary that does not support this level
+    /// cannot read the log.
     #[serde(default)]
     pub feature_level: u16,
-    /// Identifies the room's data, hexadecimal. It stays through failovers and restores; an empty log gets another
-    /// one. Absent below feature level 5.
+    /// ID of the room's data set, in hexadecimal. It survives failovers and restores, and changes when the
+    /// room starts from an empty log. `None` below feature level 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_id: Option<String>,
-    /// The guarantee that an acknowledgement of this node gives.
+    /// The durability guarantee for messages that this node acknowledges.
     pub durability: Durability,
-    /// The data that may be lost although it was acknowledged, and what to change so that it is not. Absent if
-    /// nothing is left to improve, and on nodes that do not know it.
+    /// Describes which acknowledged data can still be lost, and how to prevent that. `None` if there is
+    /// nothing to improve, or if the node does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability_caveat: Option<String>,
-    /// Absent until the node has read its log, and on nodes that do not report it.
+    /// Size and size limit of the room's message history. `None` until the node has read its log, or if the
+    /// node does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistorySize>,
-    /// Absent if nothing waits for its deletion.
+    /// Data that will be deleted when its grace period expires, or `None` if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_deletions: Option<Box<PendingDeletions>>,
-    /// Absent without `accounts.directory`, until the node has read it, and on nodes that do not report it.
+    /// Status of the managed accounts in `accounts.directory`. `None` if that directory is not configured or
+    /// has not been read yet, or if the node does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub managed_accounts: Option<Box<ManagedAccountsStatus>>,
     pub shards: Vec<ShardStatus>,
-    /// Clients that still have to be moved to other nodes while draining.
+    /// Number of clients that the draining node has yet to move to other nodes.
     pub draining_remaining: u32,
-    /// The nodes that store the log of a room with a `raft` log, as this node knows them.
+    /// This node's view of the room's Raft cluster. `None` if the room does not use a `raft` log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Cluster>,
 }
 
-/// The entries of managed accounts, as this node has read them.
+/// The result of reading the files in `accounts.directory`, each of which defines a managed account.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ManagedAccountsStatus {
     pub usable: u32,
     pub unusable: u32,
-    /// The first of those that are unusable.
+    /// Details for the first few unusable account files.
     pub problems: Vec<EntryProblem>,
-    /// Whether no entry is usable, and the room has no account that anything signs in to.
+    /// Whether all users are locked out: no account file is usable, and the room has no other account to sign
+    /// in to.
     pub is_locked_out: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct EntryProblem {
-    /// Name of the file; `.` for the directory itself.
+    /// Name of the account file, or `.` if the problem concerns the directory itself.
     pub entry: String,
-    /// Cause and remedy. It never has the content of the file.
+    /// Describes the problem and how to fix it. It never quotes the file's contents.
     pub problem: String,
 }
 
@@ -196,68 +229,75 @@ pub struct EntryProblem {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Cluster {
-    /// Random number that identifies the cluster, hexadecimal; empty until this node belongs to it.
+    /// Random ID of the cluster, in hexadecimal. Empty until this node has joined the cluster.
     pub id: String,
     pub membership: Membership,
-    /// All nodes in the committed membership of the directory, ordered by ID.
+    /// All members in the committed Raft membership of the directory shard (shard 0), ordered by ID.
     pub members: Vec<Member>,
-    /// All shards, the directory first.
+    /// The Raft group of each shard, starting with the directory shard (shard 0).
     pub groups: Vec<Group>,
-    /// Number of node failures that the room is to tolerate, as its nodes have agreed on it. Absent
-    /// until the node has read it from the log.
+    /// Number of node failures that the room should tolerate, as agreed by its nodes. `None` until this node
+    /// has read the value from the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tolerate: Option<u16>,
-    /// Present while most voters of a shard do not answer this node, however long that lasts.
+    /// What an unsafe recovery from this node would lose. It is set whenever this node cannot reach a
+    /// majority of some shard's voters, for any length of time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Box<QuorumLoss>>,
-    /// Absent if this node keeps all history, as do the others as far as it knows.
+    /// The message history that this node stores with split history. `None` if this node and, as far as it
+    /// knows, all other nodes keep the full history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<Box<StoredHistory>>,
 }
 
-/// The data that would be lost if a member continued alone, because the members that do not answer
-/// never come back.
+/// Describes a loss of quorum, and the data that is lost if this member recovers without the unreachable
+/// members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct QuorumLoss {
-    /// IDs of the members that do not answer.
+    /// IDs of the unreachable members.
+    #[serde(rename = "silent")]
     pub silent: Vec<String>,
-    /// ID of a member that answers and holds more data: it should continue instead of this one.
-    /// Empty when there is none.
+    /// ID of a reachable member that has more data, and should be used for the recovery instead of this
+    /// member. Empty if there is none.
+    #[serde(rename = "better")]
     pub better: String,
-    /// The shards that have lost the majority of their voters. The others lose no data.
+    /// The shards that have lost their quorum. All other shards lose no data.
     pub shards: Vec<ShardLoss>,
-    /// Shards whose history this member lacks, and which a member that answers will bring along.
+    /// Shards whose message history is missing on this member, but is available on another reachable member.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history_elsewhere: Vec<u16>,
-    /// Shards whose older history no member that answers has.
+    /// Shards whose older message history is not available on any reachable member.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history_lost: Vec<u16>,
 }
 
-/// This member's data of a shard that has lost the majority of its voters.
+/// How recent this member's copy of a shard is, after the shard has lost its quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ShardLoss {
     pub shard: u16,
-    /// Time of its last entry, in milliseconds since 1970; 0 when its log holds no entry. Anything
-    /// that other members acknowledged later is missing here; this member cannot know whether there
-    /// was anything.
+    /// Timestamp of the shard's last log entry on this member, in Unix milliseconds, or 0 if the log is
+    /// empty.
+    ///
+    /// Any entries that other members acknowledged later are missing here. This member cannot tell whether
+    /// there are any.
     pub last_ms: u64,
 }
 
 impl QuorumLoss {
-    /// Describes what may be lost, shard by shard; `time` formats milliseconds since 1970.
-    pub fn describe(&self, time: impl Fn(u64) -> String) -> String {
+    /// Describes what may be lost in each shard. `format_time` formats a timestamp given in Unix
+    /// milliseconds.
+    pub fn describe(&self, format_time: impl Fn(u64) -> String) -> String {
         let of_shard = |loss: &ShardLoss| {
             let name = if loss.shard == 0 { "directory".to_owned() } else { format!("shard {}", loss.shard) };
             match loss.last_ms {
                 0 => format!("{name}: everything that its last snapshot does not cover, if it has one"),
-                last_ms => format!("{name}: everything acknowledged after {}", time(last_ms)),
+                last_ms => format!("{name}: everything acknowledged after {}", format_time(last_ms)),
             }
         };
         let history = [
-            (&self.history_lost, "the older history, which no node that answers has"),
+            (&self.history_lost, "the older history, which no reachable node has"),
             (
                 &self.history_elsewhere,
                 "the older history if the other nodes' disks are emptied, so keep them",
@@ -269,11 +309,13 @@ impl QuorumLoss {
     }
 }
 
-/// The role of a node in its cluster.
+/// The state of a chat node's membership in its Raft cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Membership {
-    /// The data directory is empty, and no cluster has admitted the node. Or the data directory was
-    /// not opened yet: then the status has no member ID.
+    /// The node has an empty data directory and has not been admitted to a cluster.
+    ///
+    /// This state is also reported before the data directory is opened, in which case the status has no
+    /// member ID.
     #[default]
     Waiting,
     /// The node was admitted and is copying data from the other members.
@@ -281,92 +323,93 @@ pub enum Membership {
     Member,
     /// The node is handing its shards over to other members.
     Leaving,
-    /// The node no longer belongs to the cluster, and the contents of its data directory are
-    /// useless.
+    /// The node has been removed from the cluster, and the contents of its data directory are obsolete.
     Removed,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
-    /// As in [`NodeStatus::member`].
+    /// The member's ID, as reported in its [`NodeStatus::member`].
     pub id: String,
     pub name: String,
-    /// `HOST:PORT` of its peer listener.
+    /// Address (`HOST:PORT`) of the member's peer listener.
     pub address: String,
     pub host: String,
     pub zone: String,
     pub leaving: bool,
-    /// Whether the directory's leader received a heartbeat recently. Determined by that leader;
-    /// other members repeat its latest result.
+    /// Whether the leader of the directory shard (shard 0) has recently received a heartbeat from this
+    /// member. Other nodes report the leader's latest result.
     pub alive: bool,
 }
 
-/// A shard and the members that store it.
+/// The status of one shard's Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Group {
     pub shard: u16,
-    /// ID of the leader, as far as this node knows; empty when it knows of none.
+    /// Member ID of the leader, or empty if this node knows of no leader.
     pub leader: String,
     pub term: u64,
-    /// IDs of the voters. A new one is among the learners until the change is complete.
+    /// Member IDs of the voters. A member that is being promoted is listed as a learner until the change is
+    /// complete.
     pub voters: Vec<String>,
-    /// IDs of the members that follow the shard without a vote.
+    /// Member IDs of the learners, which replicate the shard but do not vote.
     pub learners: Vec<String>,
-    /// IDs of the voters and learners that have all, or nearly all, committed entries. Only known
-    /// to the leader; empty elsewhere.
+    /// Member IDs of the voters and learners that have all or nearly all committed entries. Empty unless this
+    /// node is the leader.
+    #[serde(rename = "current")]
     pub current: Vec<String>,
-    /// How this member became the leader, if the previous leader was lost. Only known to the
-    /// leader.
+    /// The failover that made this node the leader. `None` if this node is not the leader, or if the previous
+    /// leader did not fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover: Option<Failover>,
 }
 
-/// A change of leader after the previous one was lost.
+/// A leader change caused by the failure of the previous leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Failover {
-    /// ID of the previous leader.
+    /// Member ID of the previous leader.
     pub from: String,
-    /// When the new leader took over, in milliseconds since 1970.
+    /// When the new leader took over, in milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// Milliseconds from the last message of the previous leader to the takeover.
+    /// Time from the previous leader's last message until the new leader took over, in milliseconds.
     pub leaderless_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeState {
-    /// Reading its log; accepts no clients yet.
+    /// The node is replaying its log and does not accept clients yet.
     Recovering,
-    /// Clients can join and talk.
+    /// The node accepts clients and their messages.
     Serving,
-    /// Clients can read but not write; `reason` says why.
+    /// Clients can read but not write. [`NodeStatus::reason`] gives the cause.
     ReadOnly,
-    /// Clients are being moved to other nodes.
+    /// The node is shutting down and moving its clients to other nodes.
     Draining,
 }
 
-/// The guarantee that an acknowledged message has.
+/// The durability guarantee for an acknowledged message, ordered from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Durability {
     Memory,
     BestEffort,
-    /// Synced to the disk of one node.
+    /// The message has been fsynced to one disk.
     LocalFsync,
-    /// Synced to the disks of a majority.
+    /// The message has been fsynced to the disks of a quorum of replicas.
     QuorumFsync,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ShardStatus {
-    /// 0 is the directory.
+    /// Shard number. Shard 0 is the directory shard, which holds users, sessions and accounts.
     pub shard: u16,
-    /// Last applied entry.
+    /// Index of the last applied log entry.
     pub index: u64,
-    /// Position of the last event.
+    /// Position (sequence number) of the shard's latest event.
     pub position: u64,
-    /// Last entry that a snapshot on disk covers.
+    /// Index of the last log entry that is covered by a snapshot on disk.
     pub snapshot_index: u64,
 }

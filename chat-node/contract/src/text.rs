@@ -1,8 +1,9 @@
-//! Text files as people's editors save them.
+//! Decodes text files in the encodings that common editors use.
 
 use std::char::{REPLACEMENT_CHARACTER, decode_utf16};
 
-/// Decodes UTF-8 with or without a byte-order mark, and UTF-16 with one. `None` if it is neither.
+/// Decodes UTF-8 with or without a byte order mark (BOM), or UTF-16 with a BOM. Returns `None` for any other
+/// encoding.
 pub fn decode(bytes: &[u8]) -> Option<String> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units = bytes.chunks(2).map(|pair| <[u8; 2]>::try_from(pair).map_or(0xD800, unit));

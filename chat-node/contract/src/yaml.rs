@@ -1,20 +1,22 @@
-//! Explains mistakes in a YAML file in terms of its keys and values instead of the parser's.
+//! Turns YAML parser errors into messages that refer to the user's keys and values.
 
 use serde_yaml::Error;
 
 const MAPPING: &str = "keys with values, such as `key: value`";
 
-/// A mistake in a file.
+/// A user-facing description of an error in a YAML file.
 #[derive(Debug)]
 pub struct Mistake {
-    /// Path of the key, such as `chat.channels[0].name`, or `the file`.
+    /// Path of the offending key, such as `chat.channels[0].name`. It is the text `the file` if the error
+    /// concerns no particular key.
     pub key: String,
-    /// The mistake, and its remedy.
+    /// Describes the error and how to fix it.
     pub reason: String,
     pub line: Option<u64>,
 }
 
-/// Explains an error of parsing `text`. `path` is the position that the parser had reached, or empty.
+/// Converts an error from parsing `text` into a user-facing description. `path` is the key path that the
+/// parser had reached, and may be empty.
 pub fn explain(text: &str, path: &str, error: &Error) -> Mistake {
     let error = error.without_snippet();
     let line = error.location().map(|at| at.line()).filter(|line| *line > 0);
@@ -37,7 +39,7 @@ pub fn explain(text: &str, path: &str, error: &Error) -> Mistake {
         Error::SerdeUnknownVariant { variant, expected, .. } => {
             here(&format!("is `{variant}`, must be one of {}", expected.join(", ")))
         }
-        Error::InvalidScalar { .. } | Error::NullIntoString { .. } => here("must be another kind of value"),
+        Error::InvalidScalar { .. } | Error::NullIntoString { .. } => here("has a value of the wrong type"),
         Error::Unexpected { expected, .. } if expected.contains("mapping") => {
             here(&format!("must be {MAPPING}"))
         }
@@ -56,7 +58,7 @@ pub fn explain(text: &str, path: &str, error: &Error) -> Mistake {
         Error::UnknownAnchor { .. } => {
             here("has a name after `*` that no `&` defines: quote the value if the `*` is part of it")
         }
-        // Errors from the types that the file is read into.
+        // Custom errors from the `Deserialize` implementations of the target types.
         Error::Message { msg, .. } if !path.is_empty() => here(msg),
         _ if (1..).zip(text.lines()).any(has_tab) => in_file("is indented with a tab: write spaces"),
         other => {
@@ -68,9 +70,10 @@ pub fn explain(text: &str, path: &str, error: &Error) -> Mistake {
     Mistake { key: if key.is_empty() { "the file".to_owned() } else { key }, reason, line }
 }
 
-/// Rewords serde's message about a value that was parsed, and does not fit its type. `text` describes what
-/// the key takes if that is a string.
-pub fn explain_value(message: &str, text: &str) -> String {
+/// Rewords a serde error `message` about a missing field or a value of the wrong type.
+///
+/// If the key expects a string, `expected_string` describes that string to the user.
+pub fn explain_value(message: &str, expected_string: &str) -> String {
     if let Some(field) = message.strip_prefix("missing field ") {
         return format!("{} is missing", field.trim_matches('`'));
     }
@@ -85,8 +88,10 @@ pub fn explain_value(message: &str, text: &str) -> String {
         found => found.strip_prefix("string ").or_else(|| found.split('`').nth(1)).unwrap_or(found),
     };
     let expected = match expected {
-        "a string" => text,
-        "u16" | "u32" | "u64" | "i32" | "usize" => "a whole number from 0 on, without quotes or separators",
+        "a string" => expected_string,
+        "u16" | "u32" | "u64" | "i32" | "usize" => {
+            "a whole number of 0 or more, without quotes or separators"
+        }
         "a boolean" => "true or false",
         "a sequence" => "a list, with `- ` before each element",
         _ if expected.starts_with("struct ") || expected == "a map" => MAPPING,

@@ -1,8 +1,10 @@
-//! The format of a backup: a tar archive, compressed with gzip where it is stored.
+//! The backup file format: a tar archive that is compressed with gzip for storage.
 //!
-//! `backup.json` comes first. Then each shard follows, the directory first, and ends with `N/state`. Before that come its
-//! messages: `N/chunk-FIRST-LAST-CRC` for each chunk of its segments and `N/catalog`, or `N/history-K` below feature
-//! level 5.
+//! The first file is `backup.json`. The shards follow in order, starting with the directory shard. Shard `N`
+//! consists of its message history followed by `N/state`. The history is stored as:
+//!
+//! - one `N/chunk-FIRST-LAST-CRC` for each chunk of the shard's segments, followed by `N/catalog`;
+//! - `N/history-K` files below feature level 5.
 
 use std::{
     collections::BTreeSet,
@@ -21,25 +23,26 @@ use flate2::bufread::MultiGzDecoder;
 use serde::{Deserialize, Serialize};
 
 const FORMAT: u32 = 2;
-/// The format of a room without segments, which earlier versions can restore.
-const EARLY_FORMAT: u32 = 1;
+/// Format version written for a room without history segments, so that earlier releases can restore the
+/// backup.
+const LEGACY_FORMAT: u32 = 1;
 const MANIFEST: &str = "backup.json";
 const MAX_MANIFEST_BYTES: u64 = 64 << 10;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
-/// Size of a file of messages: no more of them are encoded at a time.
+/// Size of one `history-K` file in bytes. It limits how many messages are encoded at a time.
 const CHUNK_BYTES: usize = 4 << 20;
 
-/// The description of a backup in its archive.
+/// Metadata of a backup, stored in the archive as `backup.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
-    /// The name of the room's network.
+    /// The room's IRC network name.
     pub room: String,
     /// Number of channel shards.
     pub shards: u16,
     pub feature_level: u16,
-    /// Version of the node that made it.
+    /// Version of the chat node that created the backup.
     pub version: String,
 }
 
@@ -50,22 +53,23 @@ struct Numbered<T> {
     rest: T,
 }
 
-/// The state of all shards at one moment.
+/// A snapshot of all shards of a room at one point in time.
 #[derive(Debug)]
 pub struct RoomSnapshot {
     pub directory: directory::Snapshot,
-    /// Shards 1..=S.
+    /// Snapshots of the channel shards in order, starting with shard 1.
     pub channels: Vec<channels::Snapshot>,
 }
 
-/// A shard that was read from a backup.
+/// The decoded state of one shard, read from a backup.
 pub enum Shard {
     Directory(Box<Directory>),
-    /// With a catalog from feature level 5 on.
+    /// A channel shard and the catalog of its history segments. The catalog is `None` below feature level 5.
     Channels(Box<ChannelShard>, Option<Catalog>),
 }
 
-/// A problem with a backup. The text follows its name.
+/// An error from reading a backup. The message is worded to follow the backup's name, as in "NAME is
+/// damaged".
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     #[error("is not a backup of a room: it does not begin with {MANIFEST}")]
@@ -93,7 +97,10 @@ impl From<io::Error> for ReadError {
     }
 }
 
-/// Writes an archive without compression, which would cost a node that serves clients most of the time.
+/// Writes a backup of `room` to `out` as an uncompressed tar archive.
+///
+/// Compression is left to the receiver, because it would be most of the work for a node that is also serving
+/// clients.
 pub fn write(
     out: impl Write,
     manifest: &Manifest,
@@ -108,7 +115,7 @@ pub fn write(
         archive.append_data(&mut header, path, bytes)
     };
     let has_segments = room.channels.iter().any(|shard| shard.retention().is_some());
-    let format = if has_segments { FORMAT } else { EARLY_FORMAT };
+    let format = if has_segments { FORMAT } else { LEGACY_FORMAT };
     add(MANIFEST, &serde_json::to_vec_pretty(&Numbered { format, rest: manifest })?)?;
     add("0/state", &room.directory.encode_state())?;
     for (number, shard) in (1..).zip(&room.channels) {
@@ -126,8 +133,11 @@ pub fn write(
     archive.into_inner()?.flush()
 }
 
-/// Reads an archive, compressed or not, to its end. Only one shard and one chunk are in memory at a time. The functions
-/// may have been called for a backup that then turns out to be damaged, and with chunks that no catalog lists.
+/// Reads a whole archive, compressed or not, and returns its manifest.
+///
+/// Passes each shard to `on_shard` and each history chunk to `on_chunk`, so only one shard and one chunk are
+/// in memory at a time. The callbacks may run before damage is detected later in the archive. `on_chunk` may
+/// also receive chunks that no catalog lists.
 pub fn read(
     input: impl Read,
     on_shard: impl FnMut(Shard),
@@ -154,44 +164,46 @@ fn read_tar(
         _ => return Err(ReadError::Foreign),
     };
     for number in 0..=manifest.shards {
-        let (mut chunks, mut files_of_shard, mut catalog) = (Vec::new(), BTreeSet::new(), None);
+        let mut legacy_history = Vec::new();
+        let mut chunks_read = BTreeSet::new();
+        let mut catalog = None;
         let state = loop {
-            let ends = || ReadError::Damaged(format!("it ends before shard {number} is complete"));
-            let mut file = files.next().ok_or_else(ends)??;
+            let truncated = || ReadError::Damaged(format!("it ends before shard {number} is complete"));
+            let mut file = files.next().ok_or_else(truncated)??;
             let mut bytes = Vec::new();
             file.read_to_end(&mut bytes)?;
             if (bytes.len() as u64) < file.size() {
-                return Err(ends());
+                return Err(truncated());
             }
             let path = String::from_utf8_lossy(&file.path_bytes()).into_owned();
             match path.strip_prefix(&format!("{number}/")) {
                 Some("state") => break bytes,
-                Some(name) if name.starts_with("history-") => chunks.push(bytes),
+                Some(name) if name.starts_with("history-") => legacy_history.push(bytes),
                 Some("catalog") => {
                     catalog =
                         Some(Catalog::decode(&bytes).map_err(|error| ReadError::Damaged(error.to_string()))?);
                 }
                 name => {
                     let misplaced =
-                        || ReadError::Damaged(format!("it has {path:?} where shard {number} belongs"));
+                        || ReadError::Damaged(format!("expected a file of shard {number}, found {path:?}"));
                     let (first, last) = name.and_then(positions_of_chunk).ok_or_else(misplaced)?;
                     let chunk = NewChunk { first, last, bytes };
-                    files_of_shard.insert(chunk.reference());
+                    chunks_read.insert(chunk.reference());
                     on_chunk(ShardId(number), chunk)?;
                 }
             }
         };
-        if let Some(lost) =
-            catalog.iter().flat_map(Catalog::files).find(|file| !files_of_shard.contains(file))
+        if let Some(missing) =
+            catalog.iter().flat_map(Catalog::files).find(|file| !chunks_read.contains(file))
         {
             return Err(ReadError::Damaged(format!(
                 "{number}/{} is missing, or has a wrong checksum",
-                lost.name()
+                missing.name()
             )));
         }
-        on_shard(decode(ShardId(number), &state, &chunks, catalog)?);
+        on_shard(decode(ShardId(number), &state, &legacy_history, catalog)?);
     }
-    // The checksum of gzip is at the very end.
+    // Read to the end, so that the gzip checksum in the trailer is verified.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;
     Ok(manifest)
 }
@@ -208,7 +220,7 @@ fn read_manifest(file: impl Read) -> Result<Manifest, ReadError> {
     file.take(MAX_MANIFEST_BYTES).read_to_end(&mut bytes)?;
     let damaged = |error| ReadError::Damaged(format!("{MANIFEST}: {error}"));
     let Numbered { format, rest: Anything {} } = serde_json::from_slice(&bytes).map_err(damaged)?;
-    if !(EARLY_FORMAT..=FORMAT).contains(&format) {
+    if !(LEGACY_FORMAT..=FORMAT).contains(&format) {
         return Err(ReadError::Format(format));
     }
     serde_json::from_slice(&bytes).map_err(damaged)
@@ -229,13 +241,10 @@ fn decode(
     }
     let channels = ChannelShard::restore(state, chunks.iter().map(Vec::as_slice)).map_err(unusable)?;
     if channels.shard() != shard {
-        return Err(ReadError::Damaged(format!(
-            "it has shard {} where shard {shard} belongs",
-            channels.shard()
-        )));
+        return Err(ReadError::Damaged(format!("expected shard {shard}, found shard {}", channels.shard())));
     }
     if catalog.is_some() != (channels.level() >= SEGMENTS_SINCE) {
-        return Err(ReadError::Damaged(format!("shard {shard} lacks the catalog of its history")));
+        return Err(ReadError::Damaged(format!("the history catalog of shard {shard} is missing")));
     }
     Ok(Shard::Channels(Box::new(channels), catalog))
 }
@@ -287,18 +296,18 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_that_lacks_its_end_is_refused() {
+    fn a_truncated_backup_is_rejected() {
         let bytes = compressed();
         for length in 0..bytes.len() {
             assert!(shards(&bytes[..length]).is_err(), "{length} of {} bytes", bytes.len());
         }
-        // A node's answer may break off between two files.
+        // A node's response may be cut off between two files.
         let error = shards(&plain()[..2048]).unwrap_err().to_string();
         assert_eq!(error, "is damaged or incomplete: it ends before shard 1 is complete");
     }
 
     #[test]
-    fn a_changed_bit_is_noticed() {
+    fn a_flipped_bit_is_detected() {
         let bytes = compressed();
         let content = |bytes: &[u8]| {
             let mut content = Vec::new();
@@ -313,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_and_newer_formats_are_named() {
+    fn other_files_and_newer_formats_have_distinct_errors() {
         for other in [&b""[..], b"<html>Access denied</html>", &[b'x'; 4096]] {
             assert!(matches!(shards(other), Err(ReadError::Foreign)));
         }

@@ -1,4 +1,5 @@
-//! Encrypted backups: the compressed archive in the format of age (<https://age-encryption.org/v1>).
+//! Encryption of backups. An encrypted backup is the compressed archive in the age format
+//! (<https://age-encryption.org/v1>).
 
 use std::{
     fs,
@@ -16,13 +17,14 @@ use crate::{
 
 const MAGIC: &[u8] = b"age-encryption.org/";
 const ARMOR: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
-const WHERE_KEYS_GO: &str = "--private-key-file; in a ChatRoom, the Secret of spec.restore.privateKeyFrom";
+const PRIVATE_KEY_HINT: &str = "--private-key-file; in a ChatRoom, the Secret of spec.restore.privateKeyFrom";
 
-/// The public keys that a backup is encrypted to; at least one.
+/// A non-empty list of the age public keys that a backup is encrypted to.
 pub struct Recipients(Vec<Box<dyn Recipient>>);
 
 impl Recipients {
-    /// Reads the values of `--recipient` and the files of `--recipients-file`. Returns `None` if there are none.
+    /// Parses the public keys given by `--recipient` and `--recipients-file`. Returns `None` if neither flag
+    /// was given.
     pub fn read(keys: &[String], files: &[impl AsRef<Path>]) -> Result<Option<Self>, String> {
         let mut inputs: Vec<_> = (1..)
             .zip(keys)
@@ -36,7 +38,7 @@ impl Recipients {
         Ok((!recipients.is_empty()).then_some(Self(recipients)))
     }
 
-    /// Returns a file that encrypts what is written, 64 KiB at a time, into `file`.
+    /// Wraps `file` in a writer that encrypts the data in blocks of 64 KiB.
     pub fn encrypt<'a>(&self, file: Box<dyn NewFile + 'a>) -> Result<Box<dyn NewFile + 'a>, FolderError> {
         let encryptor = Encryptor::with_recipients(self.0.iter().map(|recipient| &**recipient as _));
         let encryptor =
@@ -78,8 +80,10 @@ impl NewFile for EncryptedFile<'_> {
     }
 }
 
-/// Returns the archive in a stored backup, which its content shows to be encrypted or not. The key file is read only
-/// if it is needed, so that a room can name a key that is kept elsewhere until then.
+/// Returns a reader that decrypts a stored backup, or passes it through if it is not encrypted.
+///
+/// Encryption is detected from the content. `key_file` is read only for an encrypted backup, so a room can
+/// refer to a key that is not provided until it is needed.
 pub fn decrypt<'a>(
     mut stored: impl Read + 'a,
     key_file: Option<&Path>,
@@ -92,7 +96,7 @@ pub fn decrypt<'a>(
         return Ok(Box::new(stored));
     }
     let no_key =
-        |problem: &str| ReadError::Key(format!("{problem}. Provide its private key ({WHERE_KEYS_GO})"));
+        |problem: &str| ReadError::Key(format!("{problem}. Provide its private key ({PRIVATE_KEY_HINT})"));
     let keys = private_keys(key_file.ok_or_else(|| no_key("no key was given"))?);
     let keys = keys.map_err(|problem| no_key(&problem))?;
     let decryptor = Decryptor::new_buffered(BufReader::new(stored));
@@ -108,7 +112,7 @@ pub fn decrypt<'a>(
 fn private_keys(file: &Path) -> Result<Vec<Box<dyn Identity>>, String> {
     let text = read_key_file(file)?.to_ascii_uppercase();
     let lines = || age_keys::key_lines(&text);
-    // A line that is no key must not stand in the way of one that opens the backup.
+    // Skip invalid lines, because another line may have the key that decrypts the backup.
     let keys: Vec<_> = lines().filter_map(|(_, line)| decode_private_key(line)).collect();
     if !keys.is_empty() {
         return Ok(keys);
@@ -118,7 +122,7 @@ fn private_keys(file: &Path) -> Result<Vec<Box<dyn Identity>>, String> {
         None => format!("{file} has no key"),
         Some((_, line)) if line.starts_with("AGE1") => format!("{file} has a public key"),
         Some((number, _)) => {
-            format!("line {number} of {file} is not a whole private key of age (AGE-SECRET-KEY-…)")
+            format!("line {number} of {file} is not a whole private key in the age format (AGE-SECRET-KEY-…)")
         }
     })
 }

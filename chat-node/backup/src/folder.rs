@@ -1,4 +1,4 @@
-//! A place that keeps backups: a folder on a disk, or in a bucket of S3.
+//! Storage for backups: a directory on a disk, or a prefix in an S3 bucket.
 
 use std::{
     io::{self, Read, Write},
@@ -15,15 +15,16 @@ mod s3_client;
 mod s3_error;
 mod s3_http;
 
-/// Number of backups that a message names.
+/// Maximum number of file names listed in an error message.
 const NAMED_BACKUPS: usize = 5;
 
-/// The text names the place, the cause, and what helps.
+/// An error from the backup storage. The message gives the location, the cause and how to fix it.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
 pub struct FolderError {
     text: String,
-    /// Whether a later attempt may succeed without any change, as after the restart of a server.
+    /// Whether a retry may succeed without a configuration change, for example after the S3 server has
+    /// restarted.
     pub may_pass: bool,
 }
 
@@ -33,34 +34,37 @@ impl FolderError {
     }
 }
 
-/// Unpacks the error of a write to a [`NewFile`].
+/// Extracts the [`StorageError`] from a failed write to a [`PendingFile`]. Any other I/O error becomes a
+/// permanent error.
 impl From<io::Error> for FolderError {
     fn from(error: io::Error) -> Self {
         error.downcast().unwrap_or_else(|other: io::Error| Self::lasting(other.to_string()))
     }
 }
 
-/// A file or a folder in a folder.
+/// A file or subdirectory in a backup directory.
 pub struct Entry {
     pub name: String,
     pub bytes: u64,
 }
 
+/// A directory on a disk, or a prefix in an S3 bucket, that stores backup files.
 pub trait Folder {
-    /// The path or URL of a file, or of the folder itself for an empty name.
+    /// Returns the path or URL of `file`, or of the directory itself if `file` is empty.
     fn location(&self, file: &str) -> String;
 
-    /// Everything in the folder; nothing if the folder does not exist.
+    /// Lists all files and subdirectories. Returns an empty list if the directory does not exist.
     fn entries(&self) -> Result<Vec<Entry>, FolderError>;
 
-    /// Returns `None` if there is no such file.
+    /// Opens `file` for reading. Returns `None` if it does not exist.
     fn open(&self, file: &str) -> Result<Option<Box<dyn Read + '_>>, FolderError>;
 
     fn create(&self, file: &str) -> Result<Box<dyn NewFile + '_>, FolderError>;
 
     fn delete(&self, file: &str) -> Result<(), FolderError>;
 
-    /// Whether a deletion by this process has only hidden its file, as in a bucket with versioning.
+    /// Returns whether a file deleted through this handle still exists as an old version, as in an S3 bucket
+    /// with versioning.
     fn keeps_deleted_files(&self) -> bool {
         false
     }
@@ -69,34 +73,35 @@ pub trait Folder {
         self.entries().map(Listing::new)
     }
 
-    /// The backups among the files, oldest first.
+    /// Returns the names of all backups in the directory, oldest first.
     fn backups(&self) -> Result<Vec<Name>, FolderError> {
         Ok(self.listing()?.names().cloned().collect())
     }
 }
 
-/// A file that nobody sees before it is finished. Dropping it leaves nothing. The errors of its writes contain a
-/// [`FolderError`].
+/// A file that is being written and becomes visible only when it is finished.
+///
+/// Dropping an unfinished file discards it. Write errors wrap a [`StorageError`].
 pub trait NewFile: Write {
-    /// Makes the file durable and visible. Returns its size.
+    /// Makes the file durable and visible, and returns its size in bytes.
     fn finish(self: Box<Self>) -> Result<u64, FolderError>;
 }
 
-/// Opens a folder by its path, or by `s3://BUCKET/PREFIX`.
+/// Opens the backup storage at `location`, which is a directory path or `s3://BUCKET/PREFIX`.
 pub fn open(location: &str) -> Result<Box<dyn Folder>, FolderError> {
     if let Some(bucket_and_prefix) = location.strip_prefix(S3_SCHEME) {
         return Ok(Box::new(s3::S3Folder::new(bucket_and_prefix)?));
     }
     if location.contains("://") {
         return Err(FolderError::lasting(format!(
-            "{location} is neither a path nor {S3_SCHEME}BUCKET/FOLDER. The address of a server belongs in \
+            "{location} is neither a path nor {S3_SCHEME}BUCKET/FOLDER. Set the S3 server's URL in \
              AWS_ENDPOINT_URL"
         )));
     }
     Ok(Box::new(disk::DiskFolder::new(location.into())))
 }
 
-/// The backups in a folder, oldest first; or the one that `location` names.
+/// Lists the backups at `location`, oldest first. If `location` is a backup file, returns only that backup.
 pub fn list(location: &str) -> Result<Vec<ListedBackup>, FolderError> {
     let (folder, file) = locate(location)?;
     let mut backups = folder.listing()?.backups();
@@ -112,7 +117,7 @@ pub fn list(location: &str) -> Result<Vec<ListedBackup>, FolderError> {
     Ok(backups)
 }
 
-/// The folder of a location, and its file if it names one.
+/// Opens the directory of `location`. Also returns the file name if `location` refers to a file.
 fn locate(location: &str) -> Result<(Box<dyn Folder>, Option<&str>), FolderError> {
     if location.is_empty() {
         return Err(FolderError::lasting(format!(
@@ -127,17 +132,20 @@ fn locate(location: &str) -> Result<(Box<dyn Folder>, Option<&str>), FolderError
     Ok((open(folder)?, Some(file)))
 }
 
-/// A backup that is to be read.
+/// The location of a backup that was selected for reading.
 pub struct Source {
     folder: Box<dyn Folder>,
     file: String,
-    /// If this backup was chosen for being the newest: the newest of each other room or history in its folder.
+    /// The newest backups in the same directory that belong to other rooms or data sets, one for each. Empty
+    /// if this backup was selected by name.
     pub alternatives: Vec<ListedBackup>,
 }
 
 impl Source {
-    /// `location` names a backup, or a folder for its newest one. Returns `None` only if the folder was listed and is
-    /// empty: any other file may be a backup that was renamed, or has a later format.
+    /// Selects the backup at `location`, or the newest backup if `location` is a directory.
+    ///
+    /// Returns `None` only if the directory is empty. A directory with only unrecognized files is an error,
+    /// because those files may be backups that were renamed or have a newer format.
     pub fn find(location: &str) -> Result<Option<Self>, FolderError> {
         let (folder, file) = locate(location)?;
         if let Some(file) = file {
@@ -153,7 +161,7 @@ impl Source {
         }
         let named: Vec<_> = listing.other_files.into_iter().take(NAMED_BACKUPS).collect();
         Err(FolderError::lasting(format!(
-            "there is no backup in {}, but it is not empty: it has {}. Name the backup or its folder, or remove these",
+            "there is no backup in {}, but it is not empty: it has {}. Specify the backup file or its directory, or remove these files",
             folder.location(""),
             named.join(", ")
         )))
@@ -174,7 +182,8 @@ impl Source {
         })
     }
 
-    /// A sentence that names the newest other backups of the folder, to be appended to an error.
+    /// Returns a sentence that lists the newest other backups in the directory, for appending to an error
+    /// message. Returns an empty string if there are no other backups.
     pub fn others(&self) -> String {
         let names = self.folder.backups().unwrap_or_default();
         let others = names.iter().rev().map(Name::to_string).filter(|name| *name != self.file);

@@ -1,9 +1,13 @@
 //! Backups of a room.
 //!
-//! A backup is the state of all shards as one worker had it at one moment, in an [`archive`]. It contains nothing of
-//! the log that led there, so it fits every kind of log. A [`folder`] keeps backups under a [`name`] that says when
-//! each was taken, and [`retention`] decides by these names which of them go. A [`listing`] tells the rooms in a
-//! folder apart, and [`encryption`] wraps an archive for the holders of private keys.
+//! A backup contains the state of all shards, taken from one worker at one point in time. It contains no log
+//! entries, so it can be restored into any kind of log.
+//!
+//! - [`archive`] defines the file format, and [`encryption`] encrypts an archive with age.
+//! - [`storage`] stores backups on a disk or in S3.
+//! - [`name`] defines the file names, which contain the time of the backup.
+//! - [`retention`] selects the expired backups by their names.
+//! - [`listing`] lists a directory, which may contain the backups of several rooms.
 
 pub mod archive;
 pub mod encryption;

@@ -1,18 +1,19 @@
-//! The contents of a folder: its backups, and whether it has anything else.
+//! The contents of a backup directory, separated into backups and other files.
 
 use contract::backup::ListedBackup;
 
 use crate::{folder::Entry, name::Name};
 
-/// Most backups of other rooms in a report. Kubernetes keeps 4 KiB of it.
+/// Maximum number of other rooms' backups listed in a report. Kubernetes truncates the report, a termination
+/// message, to 4 KiB.
 const MAX_OTHERS: usize = 8;
 
 #[derive(Debug, Default)]
 pub struct Listing {
-    /// With their sizes, oldest first.
+    /// The name and size in bytes of each backup, oldest first.
     backups: Vec<(Name, u64)>,
-    /// Names of the files and folders that are no backups, sorted; without those that systems and tools leave
-    /// everywhere.
+    /// Sorted names of the files and subdirectories that are not backups. Hidden files and `lost+found` are
+    /// omitted.
     pub other_files: Vec<String>,
 }
 
@@ -31,20 +32,22 @@ impl Listing {
         listing
     }
 
-    /// Oldest first.
+    /// Returns the names of the backups, oldest first.
     pub fn names(&self) -> impl DoubleEndedIterator<Item = &Name> {
         self.backups.iter().map(|(name, _)| name)
     }
 
-    /// Oldest first.
+    /// Returns the name, time and size of each backup, oldest first.
     pub fn backups(&self) -> Vec<ListedBackup> {
         self.backups.iter().map(listed).collect()
     }
 
-    /// The newest backup of each room or history other than that of `own`, newest first.
+    /// Returns the newest backup of every other room or data set in the directory, newest first.
+    ///
+    /// A backup belongs to another room or data set if its label or data ID differs from that of `own`.
     pub fn newest_of_others(&self, own: &Name) -> Vec<ListedBackup> {
         let (room, data) = own.room_and_data();
-        // Its backups from before the data had an ID are its own, too.
+        // Backups with the same label and no data ID predate the ID, and count as the room's own.
         let mut seen = vec![(room, data), (room, None)];
         let mut others = Vec::new();
         for backup in self.backups.iter().rev() {

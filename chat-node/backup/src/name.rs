@@ -1,6 +1,10 @@
-//! Names of backups: `20261225T030000Z.tar.gz`, or with a label `20261225T030000Z-5f3a9c1e.tar.gz`. They sort by time.
-//! The label ends with the ID of the room's data, if that has one: `20261225T030000Z-5f3a9c1e-id_1a2b3c4d.tar.gz`.
-//! That of an encrypted backup ends in `.tar.gz.age`.
+//! File names of backups, which sort by time.
+//!
+//! - Without a label: `20261225T030000Z.tar.gz`.
+//! - With a label: `20261225T030000Z-5f3a9c1e.tar.gz`.
+//! - If the room has a data ID, the label ends with it: `20261225T030000Z-5f3a9c1e-id_1a2b3c4d.tar.gz`.
+//!
+//! The name of an encrypted backup ends in `.tar.gz.age`.
 
 use std::{fmt, str::FromStr};
 
@@ -10,15 +14,16 @@ use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 const MAX_LABEL_BYTES: usize = 63;
 
+/// The parsed file name of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name {
-    /// In whole seconds.
+    /// When the backup was taken, truncated to whole seconds.
     pub taken_at: Timestamp,
     pub label: Option<Label>,
     pub is_encrypted: bool,
 }
 
-/// Tells the backups of rooms apart that share a folder.
+/// The part of a backup's file name that distinguishes rooms that share a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Label(String);
 
@@ -34,7 +39,7 @@ impl FromStr for Label {
     }
 }
 
-/// Splits a label into the part that a user chose and the data ID.
+/// Splits a label into its user-defined prefix and its data ID suffix. Either part may be absent.
 fn split(label: &str) -> (Option<&str>, Option<&str>) {
     let (chosen, last) = label.rsplit_once('-').map_or((None, label), |(chosen, last)| (Some(chosen), last));
     match last.strip_prefix(DATA_ID_PREFIX).filter(|id| is_data_id(id)) {
@@ -48,7 +53,10 @@ fn is_data_id(text: &str) -> bool {
 }
 
 impl Name {
-    /// Adds the ID of the data in the backup. As a part of the label, it is no obstacle to versions that know none.
+    /// Appends `id`, the ID of the room's data set, to the label. Does nothing if `id` is `None` or
+    /// malformed.
+    ///
+    /// Because the ID is part of the label, versions without data IDs can still parse the name.
     #[must_use]
     pub fn of_data(self, id: Option<&str>) -> Self {
         let Some(id) = id.filter(|id| is_data_id(id)) else { return self };
@@ -56,7 +64,8 @@ impl Name {
         Self { label: Some(Label(format!("{chosen}{DATA_ID_PREFIX}{id}"))), ..self }
     }
 
-    /// The label without the data ID, and that ID.
+    /// Returns the user-defined part of the label, which identifies the room, and the ID of the room's data
+    /// set.
     pub(crate) fn room_and_data(&self) -> (Option<&str>, Option<&str>) {
         self.label.as_ref().map_or((None, None), |Label(label)| split(label))
     }
@@ -65,7 +74,7 @@ impl Name {
         Self { taken_at: Timestamp::from_second(now.as_second()).unwrap_or(now), label, is_encrypted: false }
     }
 
-    /// `None` for a file that is not a backup.
+    /// Parses a file name. Returns `None` if it is not the name of a backup.
     pub fn parse(file: &str) -> Option<Self> {
         let is_encrypted = file.ends_with(ENCRYPTED_EXTENSION);
         let stem = file.strip_suffix(ENCRYPTED_EXTENSION).or_else(|| file.strip_suffix(EXTENSION))?;
@@ -93,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_a_data_id_is_read_again() {
+    fn a_name_with_a_data_id_round_trips() {
         for label in [None, Some("a-b"), Some("x".repeat(MAX_LABEL_BYTES).as_str())] {
             let name = Name::new(Timestamp::UNIX_EPOCH, label.map(|label| label.parse().unwrap()));
             assert_eq!(name.clone().of_data(Some("../other")), name);
@@ -103,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn only_backups_have_a_name() {
+    fn only_backup_file_names_are_parsed() {
         for file in
             ["20261225T030000Z.tar.gz", "20261225T030000Z-a-b.tar.gz", "20261225T030000Z-a.tar.gz.age"]
         {

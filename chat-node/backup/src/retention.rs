@@ -1,4 +1,4 @@
-//! Decides which backups are deleted. Pure.
+//! The retention policy, which selects the backups to delete. This module does no I/O.
 
 use std::{num::NonZeroUsize, time::Duration};
 
@@ -6,31 +6,36 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::name::Name;
 
-/// Time between two backups that is believed at once: a night, also at the end of summer time.
+/// Longest gap between two backups that is not treated as a possible clock jump. It covers a daily schedule,
+/// including the day on which daylight saving time ends.
 const BELIEVED_STEP: SignedDuration = SignedDuration::from_hours(25);
-/// A longer one counts only for a backup that is taken this much later again.
+/// Time after a suspected forward jump of the clock until the new time is trusted for expiring backups.
 const DOUBTED_FOR: SignedDuration = SignedDuration::from_hours(1);
 
-/// A backup stays if either rule keeps it.
+/// A retention policy for backups. A backup is kept if either `keep` or `keep_for` applies to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// So many of the newest ones stay.
+    /// Number of most recent backups that are kept regardless of their age.
     pub keep: NonZeroUsize,
-    /// Younger ones stay.
+    /// Age up to which backups are kept regardless of their number. If `None`, only `keep` applies.
     pub keep_for: Option<Duration>,
 }
 
 impl Retention {
-    /// The backups that go at the time of `newest`. Those of another room, or of other data, are left alone: an empty
-    /// room that has replaced a lost one must not push out its backups.
+    /// Returns the backups in `names` that have expired by the time of the backup `newest`.
+    ///
+    /// Backups with another label or data ID never expire. Otherwise an empty room that replaced a lost room
+    /// would delete the lost room's backups.
     pub fn expired(&self, mut names: Vec<Name>, newest: &Name) -> Vec<Name> {
         let (room, data) = newest.room_and_data();
-        // One that was named by a clock that was ahead would take the place of the really newest.
+        // Ignore backups from the future. They were named by a clock that was ahead, and would displace the
+        // backups that really are the newest.
         names.retain(|name| {
             name.taken_at <= newest.taken_at && [(room, data), (room, None)].contains(&name.room_and_data())
         });
         names.sort();
-        // Backups from before the data had an ID expire too. But they may be of other data, so their last one stays.
+        // Backups without a data ID expire too. They may contain a different data set, so the last of them is
+        // kept.
         let last_without_id = names.iter().rfind(|name| name.room_and_data().1 != data).cloned();
         let now = believed_time(&names, newest);
         names.truncate(names.len().saturating_sub(self.keep.get()));
@@ -45,7 +50,9 @@ impl Retention {
     }
 }
 
-/// The time by which backups age: that of `newest`, unless its clock may have jumped ahead. `names` are sorted.
+/// Returns the time against which the age of backups is measured. `names` must be sorted.
+///
+/// This is the time of `newest`, capped if the gap before that backup suggests that the clock jumped forward.
 fn believed_time(names: &[Name], newest: &Name) -> Timestamp {
     let earlier = names.iter().rfind(|name| newest.taken_at.duration_since(name.taken_at) >= DOUBTED_FOR);
     let latest = earlier.and_then(|name| name.taken_at.checked_add(BELIEVED_STEP).ok());
@@ -77,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn backups_of_another_room_or_from_the_future_neither_go_nor_count() {
+    fn backups_of_another_room_or_from_the_future_are_ignored() {
         assert_eq!(expired(2, None, &["01-lost", "02-lost", "18", "19", "20", "30", "31"]), [name("18")]);
     }
 
@@ -91,7 +98,7 @@ mod tests {
         let days =
             ["01-room-id_0000000a", "02-room-id_0000000a", "19-room-id_0000000b", "20-room-id_0000000b"];
         assert_eq!(expired_of_new_data(&days), [name(days[2])]);
-        // Nor does a room without an ID delete them.
+        // A room without a data ID does not delete them either.
         assert_eq!(expired(1, None, &["01-id_0000000a", "19", "20"]), [name("19")]);
     }
 

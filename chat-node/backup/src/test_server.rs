@@ -1,4 +1,4 @@
-//! A real object store on this host, for tests: SeaweedFS, whose program `weed` must be in PATH.
+//! A local S3 server for tests. It runs SeaweedFS, whose `weed` binary must be in `PATH`.
 
 use std::{
     fs::{self, File},
@@ -16,24 +16,27 @@ use tempfile::TempDir;
 
 pub const BUCKET: &str = "backups";
 pub const ACCESS_KEY: &str = "writer";
-/// May write, but neither list nor read.
+/// Access key that may write objects, but not list or read them.
 pub const WRITE_ONLY_ACCESS_KEY: &str = "drop-box";
 pub const SECRET_KEY: &str = "only-for-tests";
 
 const PROGRAM: &str = "weed";
 
-/// A server with one empty bucket. Dropping this value removes it.
+/// A local SeaweedFS server with one initially empty bucket. Dropping it stops the server and deletes its
+/// data.
 pub struct TestServer {
     process: Process,
     address: SocketAddr,
-    /// The address for `weed shell`.
+    /// Address of the SeaweedFS master, in the format that `weed shell` expects.
     master: String,
     _directory: TempDir,
     _grpc_ports: [GrpcPort; 4],
 }
 
-/// The gRPC port of a part of SeaweedFS. It names a Unix socket in /tmp, so it must be unique on this host, and not
-/// only at one address. A UDP socket keeps the number from other tests.
+/// A reserved gRPC port for one SeaweedFS component.
+///
+/// SeaweedFS names a Unix socket in `/tmp` after the port, so the number must be unique across all addresses
+/// of the host. A bound UDP socket keeps other tests from choosing the same number.
 struct GrpcPort {
     part: &'static str,
     number: u16,
@@ -49,7 +52,7 @@ impl GrpcPort {
 
 impl Drop for GrpcPort {
     fn drop(&mut self) {
-        // The server may have ended before it created the socket.
+        // The server may have exited before it created the socket.
         let _ = fs::remove_file(format!("/tmp/seaweedfs-{}-grpc-{}.sock", self.part, self.number));
     }
 }
@@ -59,7 +62,7 @@ impl TestServer {
         find_program(PROGRAM).is_some()
     }
 
-    /// Starts a server that speaks S3 at this address, over TLS if there are files of a certificate and its key.
+    /// Starts an S3 server at `address`. It uses TLS if `tls` has the paths of a certificate and its key.
     pub fn start_at(address: SocketAddr, tls: Option<(&Path, &Path)>) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = |name: &str| directory.path().join(name);
@@ -118,9 +121,10 @@ impl TestServer {
         self.address
     }
 
-    /// The names in a folder of the bucket; none while the server is paused.
-    pub fn files(&self, folder: &str) -> Vec<String> {
-        let printed = shell(&self.master, &format!("fs.ls /buckets/{BUCKET}/{folder}\n"));
+    /// Returns the names of the files under a prefix of the bucket. Returns an empty list while the server is
+    /// paused.
+    pub fn files(&self, prefix: &str) -> Vec<String> {
+        let printed = shell(&self.master, &format!("fs.ls /buckets/{BUCKET}/{prefix}\n"));
         printed
             .lines()
             .map(|line| line.trim_start_matches(['>', ' ']).to_owned())
@@ -128,7 +132,7 @@ impl TestServer {
             .collect()
     }
 
-    /// Leaves all requests unanswered.
+    /// Suspends the server with SIGSTOP, so that it does not respond to requests.
     pub fn pause(&self) {
         self.process.signal(Signal::STOP).expect("the server runs");
     }
@@ -147,7 +151,7 @@ fn create_bucket(master: &str) -> bool {
     shell(master, &format!("s3.bucket.create -name {BUCKET}\ns3.bucket.list\n")).contains(BUCKET)
 }
 
-/// Returns what the commands print; nothing if the shell fails.
+/// Runs `commands` in `weed shell` and returns their output, or an empty string if the shell fails.
 fn shell(master: &str, commands: &str) -> String {
     let mut shell = Command::new(PROGRAM);
     shell.args(["shell", &format!("-master={master}")]);

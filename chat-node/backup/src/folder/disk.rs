@@ -1,4 +1,4 @@
-//! A folder on a disk.
+//! Backup storage in a directory of the local file system.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -11,11 +11,12 @@ use std::{
 use super::{Entry, Folder, FolderError, NewFile};
 use crate::name::Name;
 
-/// Follows the name of a file until it is complete.
-const PARTIAL: &str = ".partial";
-/// An incomplete file that has not grown for this long was left by a process that was killed.
+/// Suffix of a backup's file name while the file is being written.
+const PARTIAL_SUFFIX: &str = ".partial";
+/// Time without a write after which a partial file is assumed to be left over from a killed process.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
-/// A backup has all messages. The group may read it: pods with different users share a volume by their group.
+/// Permissions of a backup file. It contains all messages, so it is not world-readable. The group may read
+/// it, because pods with different users share a volume through their group.
 const MODE: u32 = 0o640;
 
 pub(super) struct DiskFolder {
@@ -29,7 +30,7 @@ impl DiskFolder {
 
     fn remove_abandoned(&self) -> Result<(), FolderError> {
         for Entry { name: file, .. } in self.entries()? {
-            let is_partial = file.strip_suffix(PARTIAL).and_then(Name::parse).is_some();
+            let is_partial = file.strip_suffix(PARTIAL_SUFFIX).and_then(Name::parse).is_some();
             let idle = || fs::metadata(self.path.join(&file)).ok()?.modified().ok()?.elapsed().ok();
             if is_partial && idle().is_some_and(|idle| idle > ABANDONED_AFTER) {
                 self.delete(&file)?;
@@ -38,19 +39,21 @@ impl DiskFolder {
         Ok(())
     }
 
-    /// Whether the path leads through a link to something that is missing, such as a volume that is not mounted.
+    /// Returns whether the path contains a dangling symbolic link, for example to a volume that is not
+    /// mounted.
     fn has_broken_link(&self) -> bool {
         self.path.ancestors().any(|path| path.components().as_path().is_symlink() && !path.exists())
     }
 }
 
-/// Returns `None` for a file that was deleted meanwhile.
-fn entry(found: io::Result<fs::DirEntry>) -> io::Result<Option<Entry>> {
-    let found = found?;
-    match fs::metadata(found.path()).or_else(|_| found.metadata()) {
-        Ok(metadata) => {
-            Ok(Some(Entry { name: found.file_name().to_string_lossy().into_owned(), bytes: metadata.len() }))
-        }
+/// Reads the name and size of a directory entry. Returns `None` if the file was deleted in the meantime.
+fn entry(dir_entry: io::Result<fs::DirEntry>) -> io::Result<Option<Entry>> {
+    let dir_entry = dir_entry?;
+    match fs::metadata(dir_entry.path()).or_else(|_| dir_entry.metadata()) {
+        Ok(metadata) => Ok(Some(Entry {
+            name: dir_entry.file_name().to_string_lossy().into_owned(),
+            bytes: metadata.len(),
+        })),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
@@ -61,7 +64,7 @@ fn failed(action: &str, path: &Path, error: &io::Error) -> FolderError {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
             ". Make the volume larger, or keep fewer backups"
         }
-        io::ErrorKind::PermissionDenied => ". Give the user or group of this process access to the folder",
+        io::ErrorKind::PermissionDenied => ". Give the user or group of this process access to the directory",
         _ => "",
     };
     FolderError::lasting(format!("cannot {action} {}: {error}{remedy}", path.display()))
@@ -94,7 +97,7 @@ impl Folder for DiskFolder {
     fn create(&self, file: &str) -> Result<Box<dyn NewFile + '_>, FolderError> {
         fs::create_dir_all(&self.path).map_err(|error| failed("create", &self.path, &error))?;
         self.remove_abandoned()?;
-        let (path, partial) = (self.path.join(file), self.path.join(format!("{file}{PARTIAL}")));
+        let (path, partial) = (self.path.join(file), self.path.join(format!("{file}{PARTIAL_SUFFIX}")));
         let created = OpenOptions::new().write(true).create_new(true).mode(MODE).open(&partial);
         let file = created.map_err(|error| failed("create", &partial, &error))?;
         Ok(Box::new(PartialFile { file, partial, path, folder: &self.path }))
@@ -142,7 +145,7 @@ impl NewFile for PartialFile<'_> {
 
 impl Drop for PartialFile<'_> {
     fn drop(&mut self) {
-        // It is gone if it was finished. Otherwise a later backup tries again.
+        // A finished file was already renamed. If the removal fails, a later backup removes the file.
         let _ = fs::remove_file(&self.partial);
     }
 }

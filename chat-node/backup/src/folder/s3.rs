@@ -1,4 +1,4 @@
-//! A folder in a bucket of S3, or of a server that speaks its protocol.
+//! Backup storage under a prefix in an S3 or S3-compatible bucket.
 
 use std::io::{self, Read, Write};
 
@@ -14,7 +14,7 @@ use super::{
     s3_error::{self, Action},
 };
 
-/// Size of the parts of a large file. An upload has at most 10,000.
+/// Size of each part of a multipart upload, in bytes. S3 allows at most 10,000 parts per upload.
 const PART_BYTES: usize = 8 << 20;
 
 pub(super) struct S3Folder {
@@ -62,7 +62,7 @@ impl Folder for S3Folder {
         let listed = listed.map_err(|error| self.failed(Action::List, "", &error))?;
         let files = listed.objects.iter().map(|object| (&object.location, object.size));
         let all = files.chain(listed.common_prefixes.iter().map(|folder| (folder, 0)));
-        // Consoles create a folder as an empty object of its name.
+        // S3 consoles create a directory as an empty object with the directory's name. Skip that object.
         let inside = all.filter(|(path, _)| **path != self.prefix);
         Ok(inside
             .filter_map(|(path, bytes)| Some(Entry { name: path.filename()?.to_owned(), bytes }))
@@ -77,7 +77,7 @@ impl Folder for S3Folder {
                 piece: Bytes::new(),
             }))),
             Err(error) if s3_error::is_not_found(&error) => {
-                // The bucket may be what is missing.
+                // The bucket itself may be missing, in which case listing it returns an error.
                 self.entries().map(|_| None)
             }
             Err(error) => Err(self.failed(Action::Read, file, &error)),
@@ -128,9 +128,10 @@ struct Upload<'a> {
     folder: &'a S3Folder,
     store: &'a AmazonS3,
     file: String,
-    /// The bytes that were not sent yet.
+    /// Buffered bytes that have not been uploaded yet.
     part: Vec<u8>,
-    /// Begun with the first full part; a small file is one request.
+    /// The multipart upload, started when the first part is full. A smaller file is uploaded in a single
+    /// request.
     in_parts: Option<Box<dyn MultipartUpload>>,
     bytes: u64,
 }
@@ -142,23 +143,24 @@ enum Piece {
 }
 
 impl Upload<'_> {
-    /// Sends the bytes that were not sent yet. If the server demands checksums, the upload begins again with them.
-    async fn send(&mut self, piece: Piece) -> object_store::Result<()> {
+    /// Uploads the buffered bytes. If the server rejects the first request for lack of a checksum, restarts
+    /// the upload with checksums.
+    async fn send(&mut self, kind: Piece) -> object_store::Result<()> {
         let bytes = PutPayload::from(std::mem::take(&mut self.part));
         let is_first = self.in_parts.is_none();
-        match self.put(piece, bytes.clone()).await {
+        match self.put(kind, bytes.clone()).await {
             Err(error) if is_first && s3_error::demands_checksum(&error) => {
                 self.abort().await;
                 self.store = &self.folder.client.with_checksums;
-                self.put(piece, bytes).await
+                self.put(kind, bytes).await
             }
             sent => sent,
         }
     }
 
-    async fn put(&mut self, piece: Piece, bytes: PutPayload) -> object_store::Result<()> {
+    async fn put(&mut self, kind: Piece, bytes: PutPayload) -> object_store::Result<()> {
         let path = self.folder.path(&self.file);
-        match (piece, &mut self.in_parts) {
+        match (kind, &mut self.in_parts) {
             (Piece::WholeFile, _) => self.store.put(&path, bytes).await.map(drop),
             (Piece::Part, Some(upload)) => upload.put_part(bytes).await,
             (Piece::Part, none) => none.insert(self.store.put_multipart(&path).await?).put_part(bytes).await,
@@ -181,7 +183,7 @@ impl Upload<'_> {
 
     async fn abort(&mut self) {
         if let Some(mut upload) = self.in_parts.take() {
-            // The error that led here is the one to report.
+            // Ignore a failed abort, so that the original error is reported.
             let _ = upload.abort().await;
         }
     }
@@ -189,7 +191,7 @@ impl Upload<'_> {
 
 impl Write for Upload<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        // Some servers want all parts but the last to be of one size.
+        // Some servers require all parts except the last to have the same size.
         let taken = bytes.len().min(PART_BYTES - self.part.len());
         self.part.extend_from_slice(&bytes[..taken]);
         self.bytes += taken as u64;

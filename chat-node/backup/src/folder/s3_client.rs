@@ -1,4 +1,4 @@
-//! The connection to S3, as the environment variables of AWS describe it.
+//! Builds the S3 client from the standard AWS environment variables.
 
 use std::{env, fs, time::Duration};
 
@@ -16,10 +16,12 @@ use rustls::ClientConfig;
 use super::s3_http::Http;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for the answer to a request, which includes sending a part, and for each further piece of an answer.
+/// Timeout for the response to a request, including the upload of its body. It also applies to each read of
+/// the response body.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_RETRIES: usize = 5;
-/// Secrets that were made from files end with a line break.
+/// Settings whose values are trimmed of whitespace, because a Secret that was created from a file ends with a
+/// newline.
 const TRIMMED: [Key; 9] = [
     Key::AccessKeyId,
     Key::SecretAccessKey,
@@ -34,7 +36,8 @@ const TRIMMED: [Key; 9] = [
 
 pub(super) struct Client {
     pub(super) store: AmazonS3,
-    /// For a server that demands a checksum of each upload. Others refuse one, so only AWS gets it unasked.
+    /// A client that sends a checksum with each upload, for servers that require one. Other servers reject
+    /// checksums, so `store` sends them by default only to AWS.
     pub(super) with_checksums: AmazonS3,
     pub(super) http: Http,
 }
@@ -65,24 +68,27 @@ pub(super) fn connect(bucket: &str) -> Result<Client, String> {
         .with_bucket_name(bucket)
         .with_http_connector(http.clone())
         .with_retry(RetryConfig { max_retries: MAX_RETRIES, ..RetryConfig::default() })
-        // Not every server has it.
+        // Not every server supports bulk deletion.
         .with_disable_bulk_delete(true);
     let build = |builder: AmazonS3Builder| builder.build().map_err(|error| error.to_string());
     let with_checksums = build(builder.clone().with_checksum_algorithm(Checksum::SHA256))?;
     Ok(Client { store: build(builder)?, with_checksums, http })
 }
 
-/// Without credentials, the library would ask the metadata service of a cloud's machine, and fail slowly elsewhere.
+/// Checks that a source of credentials is configured.
+///
+/// Without one, `object_store` would fall back to the instance metadata service, which fails slowly outside a
+/// cloud.
 fn check_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
     let has_all = |keys: &&[Key]| keys.iter().all(|key| builder.get_config_value(key).is_some());
-    let ways: [&[Key]; 5] = [
+    let sources: [&[Key]; 5] = [
         &[Key::AccessKeyId, Key::SecretAccessKey],
         &[Key::WebIdentityTokenFile, Key::RoleArn],
         &[Key::ContainerCredentialsFullUri, Key::ContainerAuthorizationTokenFile],
         &[Key::ContainerCredentialsRelativeUri],
         &[Key::MetadataEndpoint],
     ];
-    if ways.iter().any(has_all) {
+    if sources.iter().any(has_all) {
         return Ok(());
     }
     Err(format!(
@@ -104,15 +110,15 @@ fn is_aws(endpoint: Option<&Url>) -> bool {
 }
 
 fn tls() -> Result<ClientConfig, String> {
-    let mut given = Vec::new();
+    let mut extra_cas = Vec::new();
     if let Some(file) = env::var_os(CA_VARIABLE) {
         let failed = |reason: &dyn std::fmt::Display| format!("{CA_VARIABLE}: {}: {reason}", file.display());
-        given = chat_trust::certificates_in(&fs::read(&file).map_err(|error| failed(&error))?);
-        if Trust::Only(&given).roots().is_empty() {
+        extra_cas = chat_trust::certificates_in(&fs::read(&file).map_err(|error| failed(&error))?);
+        if Trust::Only(&extra_cas).roots().is_empty() {
             return Err(failed(&"holds no certificate in PEM (-----BEGIN CERTIFICATE-----)"));
         }
     }
-    Ok(Trust::SystemBundledAnd(&given).client_config().with_no_client_auth())
+    Ok(Trust::SystemBundledAnd(&extra_cas).client_config().with_no_client_auth())
 }
 
 #[cfg(test)]
@@ -120,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_aws_gets_checksums_unasked() {
+    fn only_aws_gets_checksums_by_default() {
         let at = |url: &str| is_aws(Some(&url.parse().unwrap()));
         assert!(is_aws(None) && at("https://s3.eu-central-1.amazonaws.com"));
         assert!(!at("https://s3.example.org") && !at("http://127.0.0.1:9000"));

@@ -1,4 +1,4 @@
-//! The meaning of S3's errors: their cause, what helps, and whether they may pass by themselves.
+//! Classifies S3 errors as transient or permanent, and explains their cause and how to fix them.
 
 use std::{error::Error, iter};
 
@@ -8,9 +8,11 @@ use contract::backup::{
 use http::{StatusCode, header::LOCATION, response::Parts};
 use object_store::client::HttpError;
 
-/// Most characters of a server's or the library's text: a server may answer with a whole web page.
+/// Maximum number of characters quoted from an error text, because a server may respond with a whole web
+/// page.
 const MAX_ERROR_CHARACTERS: usize = 400;
-/// Codes of a server that is in trouble, or has restarted and forgotten an upload.
+/// S3 error codes for which a retry may succeed: the server is overloaded or failing, or has lost an upload
+/// in a restart.
 const PASSING_CODES: [&str; 5] =
     ["InternalError", "SlowDown", "RequestTimeout", "NoSuchUpload", "OperationAborted"];
 
@@ -44,7 +46,7 @@ impl Action {
     }
 }
 
-/// An answer whose status is no success.
+/// An HTTP error response (any status other than 2xx) from S3 or STS.
 #[derive(Debug, thiserror::Error)]
 #[error("{}{}", self.code_or_status(), self.message_suffix())]
 pub(super) struct Rejection {
@@ -52,15 +54,15 @@ pub(super) struct Rejection {
     code: Option<String>,
     message: Option<String>,
     region: Option<String>,
-    /// The target of a redirect, without its query.
+    /// The `Location` header of a redirect, without its query string.
     location: Option<String>,
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("the answer is not a listing of S3")]
+#[error("the response is not an S3 listing")]
 pub(super) struct NotS3;
 
-/// A failure to exchange the token of a ServiceAccount for credentials.
+/// An error from exchanging a ServiceAccount token for credentials at the AWS Security Token Service (STS).
 #[derive(Debug, thiserror::Error)]
 #[error("STS at {host}")]
 pub(super) struct StsError {
@@ -97,7 +99,7 @@ impl Rejection {
         self.is_overload()
             || match &self.code {
                 Some(code) => PASSING_CODES.contains(&code.as_str()),
-                // Some proxies answer so while no server is behind them.
+                // Some proxies respond with a plain 404 while they have no backend.
                 None => self.status == StatusCode::NOT_FOUND,
             }
     }
@@ -114,7 +116,7 @@ impl Rejection {
         let other_region = || {
             let region = self.region.as_ref().map(|region| format!(", {region}")).unwrap_or_default();
             format!(
-                "the bucket is in another region{region}. Name that in {REGION_VARIABLE}, or in Kubernetes in s3.region"
+                "the bucket is in another region{region}. Set that region in {REGION_VARIABLE}, or in Kubernetes in s3.region"
             )
         };
         match (self.code.as_deref(), &self.location) {
@@ -138,13 +140,13 @@ impl Rejection {
             }
             _ if self.status.is_redirection() => other_region(),
             _ if self.is_overload() => "the server is unavailable".to_owned(),
-            (None, _) => format!("the server does not answer as S3 does. {}", check_endpoint()),
-            _ => "the server refuses it".to_owned(),
+            (None, _) => format!("the server does not respond like an S3 server. {}", check_endpoint()),
+            _ => "the server rejected the request".to_owned(),
         }
     }
 }
 
-/// The cause of an error, and what helps.
+/// Returns a message for the user that gives the cause of `error` and how to fix it.
 pub(super) fn explain(error: &object_store::Error, action: Action) -> String {
     let cause = innermost_cause(error);
     if let Some(StsError { host, .. }) = find(error) {
@@ -153,12 +155,12 @@ pub(super) fn explain(error: &object_store::Error, action: Action) -> String {
                 format!("STS at {host} is unavailable ({rejection})")
             }
             Some(rejection) => format!(
-                "STS at {host} gives the ServiceAccount no credentials. Check its role and that role's trust policy \
+                "STS at {host} issued no credentials for the ServiceAccount. Check its role and that role's trust policy \
                  ({rejection})"
             ),
             None => format!(
                 "cannot reach STS at {host} for credentials: {cause}. If only the STS of another region can be \
-                 reached, name it in {STS_VARIABLE}, or in Kubernetes in s3.stsEndpoint"
+                 reached, set its URL in {STS_VARIABLE}, or in Kubernetes in s3.stsEndpoint"
             ),
         };
     }
@@ -166,7 +168,7 @@ pub(super) fn explain(error: &object_store::Error, action: Action) -> String {
         return format!("{} ({rejection})", rejection.meaning(action));
     }
     if find::<NotS3>(error).is_some() {
-        return format!("{NotS3}, but perhaps the page of a console or a proxy. {}", check_endpoint());
+        return format!("{NotS3}; it may come from a web console or a proxy. {}", check_endpoint());
     }
     if cause.contains("UnknownIssuer") {
         return format!(
@@ -174,19 +176,19 @@ pub(super) fn explain(error: &object_store::Error, action: Action) -> String {
              if it is self-signed: in {CA_VARIABLE}, or in Kubernetes by s3.caFrom"
         );
     }
-    // The library's text leaves out the innermost cause.
+    // The message from `object_store` may omit the root cause.
     let text = shortened(&error.to_string());
     if text.contains(&cause) { text } else { format!("{text}: {cause}") }
 }
 
-/// Whether the same request may succeed later without a change of any setting.
+/// Returns whether a retry of the request may succeed without a configuration change.
 pub(super) fn may_pass(error: &object_store::Error) -> bool {
     if let Some(rejection) = find::<Rejection>(error) {
         return rejection.may_pass();
     }
     let cause = innermost_cause(error);
     if find::<HttpError>(error).is_none() {
-        // The end of an upload may fail with the status 200.
+        // Completing a multipart upload can fail with status 200 and an error in the body.
         return PASSING_CODES.iter().any(|code| cause.contains(code));
     }
     let is_wrong_server = cause.contains("invalid peer certificate") || cause.contains("corrupt message");
@@ -199,7 +201,8 @@ pub(super) fn is_not_found(error: &object_store::Error) -> bool {
     matches!(error, object_store::Error::NotFound { .. }) || find(error).is_some_and(is_of_s3)
 }
 
-/// Whether the server accepts the upload only with a checksum, as a bucket with Object Lock does.
+/// Returns whether the server rejected an upload because it requires a checksum, as buckets with Object Lock
+/// do.
 pub(super) fn demands_checksum(error: &object_store::Error) -> bool {
     find::<Rejection>(error).is_some_and(|rejection| {
         let text = rejection.to_string().to_ascii_lowercase();
@@ -208,7 +211,7 @@ pub(super) fn demands_checksum(error: &object_store::Error) -> bool {
 }
 
 fn check_endpoint() -> String {
-    format!("Write the address of its S3 API in {ENDPOINT_VARIABLE}, or in Kubernetes in s3.endpoint")
+    format!("Set the URL of the S3 API in {ENDPOINT_VARIABLE}, or in Kubernetes in s3.endpoint")
 }
 
 fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn Error + 'static)> {

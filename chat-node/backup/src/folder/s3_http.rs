@@ -1,5 +1,7 @@
-//! HTTP requests to S3. The library drops the headers of a refusal, and takes any web page for an empty listing, so
-//! answers are inspected here first.
+//! An HTTP client for `object_store` that inspects S3's responses first.
+//!
+//! On its own, `object_store` drops the headers of an error response, and parses any web page as an empty
+//! listing.
 
 use std::sync::{
     Arc,
@@ -14,7 +16,8 @@ use object_store::{
 
 use super::s3_error::{NotS3, Rejection, StsError};
 
-/// A listing has one of these. Servers differ in the name of its root.
+/// Substrings that identify a response body as an S3 listing. There are several because servers name the root
+/// element differently.
 const LISTING_MARKS: [&str; 3] = ["ListBucket", "ListObjects", "<Contents>"];
 
 #[derive(Clone, Debug)]
@@ -28,7 +31,8 @@ impl Http {
         Self { client, has_hidden_file: Arc::default() }
     }
 
-    /// Whether a deletion has only put a delete marker above the file.
+    /// Returns whether any DELETE request only created a delete marker, which leaves the object's old version
+    /// in the bucket.
     pub(super) fn has_hidden_file(&self) -> bool {
         self.has_hidden_file.load(Ordering::Relaxed)
     }
@@ -39,10 +43,10 @@ impl Http {
             return Ok(response);
         }
         let (head, body) = response.into_parts();
-        // The status is reason enough.
+        // If the body cannot be read, the status alone describes the error.
         let body = body.bytes().await.unwrap_or_default();
         let rejection = Rejection::new(&head, &String::from_utf8_lossy(&body));
-        // The library repeats a request with an error of the first kind.
+        // `object_store` retries errors of kind `Request`.
         let kind = if rejection.is_overload() { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
         Err(HttpError::new(kind, rejection))
     }
@@ -60,7 +64,7 @@ impl Http {
     async fn delete(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let response = self.successful(request).await?;
         let has = |name: &str, value: &str| response.headers().get(name).is_some_and(|found| found == value);
-        // While versioning is suspended, the marker replaces the file.
+        // While versioning is suspended, the version ID is `null` and the marker replaces the object.
         if has("x-amz-delete-marker", "true") && !has("x-amz-version-id", "null") {
             self.has_hidden_file.store(true, Ordering::Relaxed);
         }
@@ -77,18 +81,20 @@ impl HttpConnector for Http {
 #[async_trait::async_trait]
 impl HttpService for Http {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let asks = |pair: &str| request.uri().query().unwrap_or_default().split('&').any(|part| part == pair);
-        let (is_for_sts, is_listing) = (asks("Action=AssumeRoleWithWebIdentity"), asks("list-type=2"));
+        let has_query_pair =
+            |pair: &str| request.uri().query().unwrap_or_default().split('&').any(|part| part == pair);
+        let (is_for_sts, is_listing) =
+            (has_query_pair("Action=AssumeRoleWithWebIdentity"), has_query_pair("list-type=2"));
         let is_signed =
             request.headers().get(AUTHORIZATION).is_some_and(|value| value.as_bytes().starts_with(b"AWS4"));
         if is_for_sts {
             let host = request.uri().host().unwrap_or_default().to_owned();
-            let answer = self.successful(request).await;
-            answer.map_err(|source| HttpError::new(source.kind(), StsError { host, source }))
+            let response = self.successful(request).await;
+            response.map_err(|source| HttpError::new(source.kind(), StsError { host, source }))
         } else if is_listing {
             self.list(request).await
         } else if !is_signed {
-            // Other sources of credentials, whose refusals the library acts on.
+            // A request to another credential provider. `object_store` handles those error responses itself.
             self.client.call(request).await
         } else if request.method() == Method::DELETE {
             self.delete(request).await

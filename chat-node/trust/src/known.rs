@@ -1,5 +1,8 @@
-//! Checks of a server's certificate that an administrator has given, byte for byte. `openssl req -x509` and MinIO's
-//! generator mark a self-signed certificate as a CA's, and rustls accepts no such certificate from a server.
+//! Checks for a pinned server certificate, which is byte for byte a certificate that an administrator has
+//! configured.
+//!
+//! `openssl req -x509` and MinIO's generator mark a self-signed certificate as a CA certificate. rustls
+//! rejects a CA certificate from a server, so its own verifier cannot be used.
 
 use std::time::Duration;
 
@@ -11,7 +14,8 @@ use rustls::{
 };
 use x509_parser::{certificate::X509Certificate, time::ASN1Time};
 
-/// Checks that the certificate is valid now, and not restricted to other purposes than a server's.
+/// Checks that the certificate is valid at `now`, and that its extended key usage, if any, allows server
+/// authentication.
 pub(crate) fn verify_use(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let certificate = parse(certificate)?;
     let unix = |time: ASN1Time| {
@@ -31,8 +35,10 @@ pub(crate) fn verify_use(certificate: &CertificateDer<'_>, now: UnixTime) -> Res
     }
 }
 
-/// Checks that the certificate is for this server. The common name counts only in a certificate without alternative
-/// names, as `openssl req -x509 -subj /CN=HOST` makes it.
+/// Checks that the certificate is valid for the name `server`.
+///
+/// Falls back to the common name if the certificate has no subject alternative names, like those from
+/// `openssl req -x509 -subj /CN=HOST`.
 pub(crate) fn verify_name(certificate: &CertificateDer<'_>, server: &ServerName<'_>) -> Result<(), Error> {
     let has_common_name = || {
         parse(certificate).is_ok_and(|certificate| {
@@ -85,10 +91,11 @@ mod tests {
         (params.self_signed(&key).unwrap().der().clone(), key)
     }
 
-    /// A handshake of a client that was given `given` with a server that has `shown` and `key`.
+    /// Runs a TLS handshake between a client that trusts `trusted` and a server that presents `presented` and
+    /// signs with `key`.
     fn handshake(
-        given: &CertificateDer<'_>,
-        shown: &CertificateDer<'static>,
+        trusted: &CertificateDer<'_>,
+        presented: &CertificateDer<'static>,
         key: &KeyPair,
     ) -> Result<(), String> {
         let key = ring::sign::any_supported_type(&PrivateKeyDer::Pkcs8(key.serialize_der().into())).unwrap();
@@ -97,10 +104,10 @@ mod tests {
             .unwrap()
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(
-                vec![shown.clone()],
+                vec![presented.clone()],
                 key,
             ))));
-        let client = Trust::Only(std::slice::from_ref(given)).client_config().with_no_client_auth();
+        let client = Trust::Only(std::slice::from_ref(trusted)).client_config().with_no_client_auth();
         let mut from =
             Connection::from(ClientConnection::new(client.into(), NAME.try_into().unwrap()).unwrap());
         let mut to = Connection::from(ServerConnection::new(server.into()).unwrap());
@@ -125,29 +132,32 @@ mod tests {
     }
 
     #[test]
-    fn a_self_signed_certificate_that_was_given_is_trusted() {
+    fn a_pinned_self_signed_certificate_is_trusted() {
         assert_eq!(with_own(|_| {}), Ok(()));
         assert_eq!(with_own(|params| params.is_ca = IsCa::NoCa), Ok(()));
         assert_eq!(with_own(|params| params.subject_alt_names.clear()), Ok(()));
     }
 
     #[test]
-    fn it_is_verified_like_any_other() {
-        let refused = |change, reason: &str| {
+    fn a_pinned_certificate_is_checked_for_validity_usage_and_name() {
+        let assert_rejected = |change, reason: &str| {
             let error = with_own(change).unwrap_err();
             assert!(error.contains(reason), "{error}");
         };
-        refused(|params| params.not_after = date_time_ymd(2020, 1, 1), "expired");
-        refused(|params| params.not_before = date_time_ymd(2999, 1, 1), "not valid yet");
-        refused(|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth], "Purpose");
-        refused(
+        assert_rejected(|params| params.not_after = date_time_ymd(2020, 1, 1), "expired");
+        assert_rejected(|params| params.not_before = date_time_ymd(2999, 1, 1), "not valid yet");
+        assert_rejected(
+            |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth],
+            "Purpose",
+        );
+        assert_rejected(
             |params| {
                 params.subject_alt_names =
                     CertificateParams::new(["other.test".to_owned()]).unwrap().subject_alt_names;
             },
             "not valid for name",
         );
-        refused(
+        assert_rejected(
             |params| {
                 params.subject_alt_names.clear();
                 params.distinguished_name.push(DnType::CommonName, "other.test");
@@ -157,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn another_certificate_or_key_is_refused() {
+    fn another_certificate_or_key_is_rejected() {
         let ((given, _), (other, other_key)) = (self_signed(|_| {}), self_signed(|_| {}));
         assert!(handshake(&given, &other, &other_key).unwrap_err().contains("UnknownIssuer"));
         assert!(handshake(&given, &given, &other_key).unwrap_err().contains("BadSignature"));

@@ -2,16 +2,16 @@
 //!
 //! | server | with a CA file | without one |
 //! |---|---|---|
-//! | PostgreSQL, the node that `check` visits | [`Trust::Only`] | [`Trust::System`] |
+//! | PostgreSQL, the chat node that `check` connects to | [`Trust::Only`] | [`Trust::System`] |
 //! | Valkey, JetStream | [`Trust::Only`] | the system's CAs, which their client libraries load |
 //! | identity provider | [`Trust::Only`] | [`Trust::SystemOrBundled`] |
 //! | S3 | [`Trust::SystemBundledAnd`] | the same |
 //! | the node that sends a backup | [`Trust::Only`] | no TLS |
 //!
-//! The bundled CAs are Mozilla's, as of the build. The node's image has no CAs of a system.
+//! The bundled CAs are Mozilla's root certificates as of the build. The node's image has no system CAs.
 //!
-//! A CA file may have the server's own certificate instead of a CA's. `verifier.rs` decides how far a server is
-//! verified, and `known.rs` checks such a certificate.
+//! A CA file may contain the server's own certificate instead of a CA certificate, which pins it. `verifier.rs`
+//! implements the verification levels, and `pinned.rs` checks pinned certificates.
 
 mod known;
 mod verifier;
@@ -24,21 +24,22 @@ use rustls::{
 
 pub use verifier::Verification;
 
-/// A policy for choosing CAs.
+/// Selects the certificate authorities (CAs) that a TLS client trusts.
 #[derive(Clone, Copy, Debug)]
 pub enum Trust<'a> {
-    /// The CAs that an administrator has given, and no others.
+    /// Trusts only the given CAs, which an administrator has configured.
     Only(&'a [CertificateDer<'a>]),
-    /// The CAs of the operating system, or those that `SSL_CERT_FILE` and `SSL_CERT_DIR` name.
+    /// Trusts the operating system's CAs, or the CAs in `SSL_CERT_FILE` and `SSL_CERT_DIR` if those are set.
     System,
-    /// The system's CAs, or the bundled ones if it has none.
+    /// Trusts the system's CAs, and falls back to the bundled Mozilla roots if the system has none.
     SystemOrBundled,
-    /// The system's CAs, the bundled ones, and those that an administrator has given.
+    /// Trusts the system's CAs, the bundled Mozilla roots and the given CAs.
     SystemBundledAnd(&'a [CertificateDer<'a>]),
 }
 
 impl<'a> Trust<'a> {
-    /// Returns the CAs of this policy. Invalid certificates are left out, so there may be none.
+    /// Returns the root certificates that this policy trusts. Invalid certificates are skipped, so the store
+    /// may be empty.
     pub fn roots(self) -> RootCertStore {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(self.given().iter().cloned());
@@ -56,10 +57,10 @@ impl<'a> Trust<'a> {
         roots
     }
 
-    /// Begins the TLS configuration of a client that verifies servers by this policy.
+    /// Returns a builder for a TLS client configuration that verifies servers with this policy.
     pub fn client_config(self) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-        let known = self.given().iter().map(|certificate| certificate.clone().into_owned()).collect();
-        Verification::Strict.builder(known, self.roots())
+        let pinned = self.given().iter().map(|certificate| certificate.clone().into_owned()).collect();
+        Verification::Strict.builder(pinned, self.roots())
     }
 
     fn given(self) -> &'a [CertificateDer<'a>] {
@@ -70,12 +71,13 @@ impl<'a> Trust<'a> {
     }
 }
 
-/// Whether all files with the system's CAs can be read. Some libraries fail otherwise, even if they need none of them.
+/// Returns whether all of the system's CA files are readable. Some libraries fail on an unreadable file even
+/// if they do not need the system's CAs.
 pub fn can_read_system_cas() -> bool {
     rustls_native_certs::load_native_certs().errors.is_empty()
 }
 
-/// Returns the certificates of a PEM file, without the sections that cannot be decoded.
+/// Parses the certificates in a PEM file, skipping sections that cannot be decoded.
 pub fn certificates_in(pem: &[u8]) -> Vec<CertificateDer<'static>> {
     CertificateDer::pem_slice_iter(pem).flatten().collect()
 }

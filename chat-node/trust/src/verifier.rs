@@ -1,4 +1,4 @@
-//! How far the certificate of a server is verified.
+//! Verification of server certificates, at several levels of strictness.
 
 use std::sync::Arc;
 
@@ -15,36 +15,37 @@ use rustls::{
 
 use crate::known;
 
+/// How strictly a TLS client verifies the server's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verification {
-    /// The connection is encrypted, but may lead to anybody. What people expect of a URL that asks for
-    /// TLS without naming a CA.
+    /// Accepts any certificate, so the connection is encrypted but not authenticated. Users expect this from
+    /// a URL that requests TLS without specifying a CA.
     None,
-    /// The certificate is known, or a trusted CA signed it, for whatever name.
+    /// Accepts a certificate that is pinned or signed by a trusted CA. The server name is not checked.
     Chain,
-    /// It is also for the server's name.
+    /// Like [`Self::Chain`], but the certificate must also match the server name.
     Full,
-    /// Like [`Self::Full`], but a known certificate may be for any name.
+    /// Like [`Self::Full`], but skips the server name check for a pinned certificate.
     FullUnlessKnown,
-    /// Like [`Self::Full`], and a known certificate must be valid now and meant for servers, as any other.
+    /// Like [`Self::Full`], but also checks the validity period and key usage of a pinned certificate.
     Strict,
 }
 
 impl Verification {
-    /// The TLS configuration of a client that trusts the `known` certificates themselves, and those that the CAs in
-    /// `roots` have signed.
-    pub fn client_config(self, known: Vec<CertificateDer<'static>>, roots: RootCertStore) -> ClientConfig {
-        self.builder(known, roots).with_no_client_auth()
+    /// Returns a TLS client configuration that trusts the `pinned` certificates and any certificate signed by
+    /// a CA in `roots`.
+    pub fn client_config(self, pinned: Vec<CertificateDer<'static>>, roots: RootCertStore) -> ClientConfig {
+        self.builder(pinned, roots).with_no_client_auth()
     }
 
     pub(crate) fn builder(
         self,
-        known: Vec<CertificateDer<'static>>,
+        pinned: Vec<CertificateDer<'static>>,
         roots: RootCertStore,
     ) -> ConfigBuilder<ClientConfig, WantsClientCert> {
         let provider = Arc::new(ring::default_provider());
         let chain = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
-        let verifier = Verifier { verification: self, chain: chain.build().ok(), known, provider };
+        let verifier = Verifier { verification: self, chain: chain.build().ok(), known: pinned, provider };
         ClientConfig::builder_with_provider(Arc::clone(&verifier.provider))
             .with_safe_default_protocol_versions()
             .expect("the provider has suites for both versions")
@@ -56,14 +57,14 @@ impl Verification {
 #[derive(Debug)]
 struct Verifier {
     verification: Verification,
-    /// `None` without any trusted CA.
+    /// Verifier for certificate chains, or `None` if no CA is trusted.
     chain: Option<Arc<WebPkiServerVerifier>>,
     known: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
 }
 
-/// Where nothing is verified, a signature proves nothing either: the key may be anybody's. Checking it would refuse
-/// certificates of version 1, as `openssl x509 -req` makes them.
+/// With [`Verification::None`], handshake signatures are not checked either, since an unverified key proves
+/// nothing. Checking them would reject the X.509 v1 certificates that `openssl x509 -req` creates.
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
@@ -87,12 +88,13 @@ impl ServerCertVerifier for Verifier {
         }
         let unknown = Error::InvalidCertificate(CertificateError::UnknownIssuer);
         let Some(chain) = &self.chain else { return Err(unknown) };
-        // The name is checked last, so a wrong one means that everything else is right.
+        // The name is checked last, so a name mismatch means that all other checks passed.
         match chain.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) if self.verification == Verification::Chain => Ok(ServerCertVerified::assertion()),
-            // The library objects first that it is marked as a CA's, which is not what the user has to change.
+            // webpki first complains that the certificate is marked as a CA. Report an unknown issuer
+            // instead, because that is what the user has to fix.
             Err(Error::InvalidCertificate(CertificateError::Other(_)))
                 if known::is_self_issued(end_entity) =>
             {

@@ -1,12 +1,12 @@
-//! Embeds the web page: generates a table with path, content type, contents and hash of every file
-//! in `web/`.
+//! Embeds the web client in the binary. Generates a table with the path, content type, contents and hash of
+//! every served file in `web/`.
 
 use std::{env, error::Error, fmt::Write, fs, hash::Hasher, path::Path};
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let folder = Path::new(&env::var("CARGO_MANIFEST_DIR")?).join("web");
-    println!("cargo::rerun-if-changed={}", folder.display());
-    let mut files: Vec<_> = fs::read_dir(&folder)?.collect::<Result<_, _>>()?;
+    let web_dir = Path::new(&env::var("CARGO_MANIFEST_DIR")?).join("web");
+    println!("cargo::rerun-if-changed={}", web_dir.display());
+    let mut files: Vec<_> = fs::read_dir(&web_dir)?.collect::<Result<_, _>>()?;
     files.sort_by_key(fs::DirEntry::file_name);
 
     let mut table = String::from("&[\n");
@@ -30,8 +30,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The content type of a file that is served; `None` for everything else in the folder (tests,
-/// notes).
+/// Returns the content type for a file name, or `None` if the file is not served (such as tests and
+/// Markdown).
 fn content_type(name: &str) -> Option<&'static str> {
     Some(match name.rsplit_once('.')?.1 {
         "html" => "text/html; charset=utf-8",

@@ -1,9 +1,9 @@
-//! Loopback addresses that are reserved for one process, for the servers that it starts on this host.
+//! Reserves loopback addresses for the servers that this process starts.
 //!
-//! A port that is free now may be in use a moment later. A program that reports its port can listen
-//! on port 0. A process that must know a port before the listener exists, or needs the same port after
-//! a restart, reserves an address instead. Linux answers on all of 127.0.0.0/8, so each such process
-//! takes one of those addresses for itself.
+//! A port that is free now may be taken a moment later. A server that reports its port can listen on port 0.
+//! That is not possible if the port must be known in advance, or must stay the same after a restart. Linux
+//! routes all of 127.0.0.0/8 to the loopback interface, so each process reserves one IP address in that range
+//! and allocates ports on it.
 
 use std::{
     io::ErrorKind,
@@ -14,16 +14,18 @@ use std::{
     },
 };
 
-/// The UDP port that marks a process's address as taken; the ports for listeners follow it.
+/// UDP port that a process binds to reserve a loopback IP address. Listener ports are allocated from the next
+/// port upward.
 const MARK: u16 = 23_400;
 
-/// Linux uses the ports from here on for port 0 and outgoing connections.
+/// Start of Linux's default ephemeral port range, which is used for port 0 and outgoing connections.
 const EPHEMERAL: u16 = 32_768;
 
-/// More attempts than are ever necessary, unless a program has bound the mark on all addresses.
+/// Maximum number of random IP addresses to try. It is only reached if another process has bound the
+/// reservation port on all addresses.
 const MAX_DRAWS: usize = 100;
 
-/// The address of this process, reserved until the process ends.
+/// This process's loopback IP address, and the UDP socket that reserves it until the process exits.
 static OWN: LazyLock<(Ipv4Addr, UdpSocket)> = LazyLock::new(|| {
     for _ in 0..MAX_DRAWS {
         let ip = draw();
@@ -36,12 +38,13 @@ static OWN: LazyLock<(Ipv4Addr, UdpSocket)> = LazyLock::new(|| {
     panic!("cannot reserve an address in 127.0.0.0/8: UDP port {MARK} is in use on all of them");
 });
 
-/// Reserves an address and port for a listener until this process ends. No other process that reserves
-/// addresses listens there, even while the listener does not exist yet or is restarting.
+/// Returns a loopback address and port that stay reserved until this process exits.
+///
+/// No other process that uses this function gets the same address, even while no listener is bound to it.
 ///
 /// # Panics
 ///
-/// If this host has no free address left, or no randomness.
+/// Panics if no address or port is left, or if the system's random number generator fails.
 pub fn reserve() -> SocketAddr {
     static NEXT: AtomicU16 = AtomicU16::new(MARK + 1);
     let port = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -49,8 +52,8 @@ pub fn reserve() -> SocketAddr {
     SocketAddr::from((OWN.0, port))
 }
 
-/// A random address outside of 127.0.0.0/16, where programs listen by default and some tests choose
-/// addresses by number.
+/// Returns a random loopback address. It avoids 127.0.0.0/16, where servers listen by default and some tests
+/// use fixed addresses.
 fn draw() -> Ipv4Addr {
     let [second, third, fourth, _] = getrandom::u32().expect("the system's randomness").to_ne_bytes();
     Ipv4Addr::new(127, second.clamp(1, 254), third, fourth.clamp(1, 254))
@@ -63,14 +66,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listener_comes_back_to_its_address_and_no_other_process_takes_it() {
+    fn a_reserved_address_can_be_rebound_and_cannot_be_reserved_again() {
         let (one, other) = (reserve(), reserve());
         assert_ne!(one, other);
         for _ in 0..2 {
             let listener = TcpListener::bind(one).expect("the address is free");
             assert_eq!(listener.local_addr().expect("bound"), one);
         }
-        // Another process that draws the same address gets this error.
+        // Another process that picks the same IP address gets this error.
         let taken = UdpSocket::bind((one.ip(), MARK)).map(drop).map_err(|error| error.kind());
         assert_eq!(taken, Err(ErrorKind::AddrInUse));
     }

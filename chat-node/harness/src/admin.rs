@@ -1,4 +1,4 @@
-//! A client of a node's admin port. It blocks, so async code calls it through `spawn_blocking`.
+//! A blocking HTTP client for a chat node's admin port. Async code must call it through `spawn_blocking`.
 
 use std::{net::SocketAddr, sync::LazyLock, time::Duration};
 
@@ -9,26 +9,27 @@ use contract::status::{
 use reqwest::blocking::{Client, Response};
 pub use reqwest::{Method, StatusCode};
 
-/// A node that takes longer counts as down or frozen.
+/// Default request timeout. A node that takes longer to respond is considered down or frozen.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 static CLIENT: LazyLock<reqwest::Result<Client>> = LazyLock::new(|| {
-    // The library wants a provider even without TLS. The program may have installed it already.
+    // reqwest needs a crypto provider even without TLS. The process may have installed one already.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    // Nodes restart, so no connection is kept. Images have no certificates of a system to load.
+    // Do not pool connections, because nodes restart. Do not load system CAs, because the images have none.
     Client::builder().no_proxy().pool_max_idle_per_host(0).tls_certs_only([]).build()
 });
 
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
-    #[error("{address} does not answer: {reason}")]
+    #[error("{address} does not respond: {reason}")]
     NoAnswer { address: SocketAddr, reason: String },
-    #[error("{url} answers {status}: {text}")]
+    #[error("{url} responded with {status}: {text}")]
     Refused { url: String, status: StatusCode, text: String },
-    #[error("the JSON of the admin API cannot be converted: {0}")]
+    #[error("cannot encode or decode the JSON of the admin API: {0}")]
     Json(#[from] serde_json::Error),
 }
 
+/// A blocking client for the admin API of one chat node.
 #[derive(Clone, Copy, Debug)]
 pub struct Admin {
     address: SocketAddr,
@@ -40,16 +41,16 @@ impl Admin {
         Self { address, within: ANSWER_WITHIN }
     }
 
-    /// The same client with another time limit for each request, which includes the whole answer.
-    pub fn within(self, within: Duration) -> Self {
-        Self { within, ..self }
+    /// Returns this client with a different request timeout. The timeout includes reading the response body.
+    pub fn within(self, timeout: Duration) -> Self {
+        Self { within: timeout, ..self }
     }
 
     pub fn status(self) -> Result<NodeStatus, AdminError> {
         Ok(serde_json::from_str(&self.get(STATUS)?)?)
     }
 
-    /// The node's member ID; `None` until it answers and has opened its log.
+    /// Returns the node's member ID, or `None` if the node does not respond or has not opened its log yet.
     pub fn member(self) -> Option<String> {
         self.status().ok().map(|status| status.member).filter(|member| !member.is_empty())
     }
@@ -75,24 +76,26 @@ impl Admin {
         self.succeed(Method::POST, MOVE_CLIENTS, &serde_json::to_string(&request)?).map(drop)
     }
 
-    /// Asks the node to end at once. Returns whether it is gone: a node that ends does not answer, and one without the
-    /// route refuses.
+    /// Asks the node to exit immediately. Returns `true` if no response arrives, which means that the process
+    /// is gone.
+    ///
+    /// A node on which the crash route is disabled responds with an error status, so the result is `false`.
     pub fn crash(self) -> bool {
         self.send(Method::POST, CRASH, "").is_err()
     }
 
-    /// The text of a page. Any status but a success is an error.
+    /// Sends a GET request and returns the response body. Fails unless the status is 2xx.
     pub fn get(self, path: &str) -> Result<String, AdminError> {
         self.succeed(Method::GET, path, "")
     }
 
-    /// The status and text of the answer to any request.
+    /// Sends a request and returns the status and body of the response, whatever the status is.
     pub fn request(self, method: Method, path: &str, body: &str) -> Result<(StatusCode, String), AdminError> {
         let response = self.send(method, path, body)?;
         Ok((response.status(), response.text().map_err(|error| self.no_answer(&error))?))
     }
 
-    /// Sends a request and leaves the body of the answer unread, since that of a watch never ends.
+    /// Sends a request and returns the response without reading its body, which for a watch never ends.
     pub fn send(self, method: Method, path: &str, body: &str) -> Result<Response, AdminError> {
         let client = CLIENT.as_ref().map_err(|error| self.no_answer(error))?;
         let request = client.request(method, self.url(path)).body(body.to_owned()).timeout(self.within);

@@ -1,10 +1,13 @@
-//! Starts processes on this host for `chatctl`, benchmarks and tests: addresses for them, chat nodes, Valkey, a client
-//! of the admin port, and waits that end.
+//! Runs local processes for `chatctl`, benchmarks and tests.
 //!
-//! `chatctl` ships with this crate, so it returns errors and depends on no store crate and nothing in `dev`.
+//! This crate ships as part of `chatctl`. It therefore returns errors, and depends neither on a store crate
+//! nor on anything in `dev`.
 //!
-//! - `process.rs`: children that end with their owner, such as a `node.rs` or `valkey.rs` server.
-//! - `address.rs`: their loopback addresses. `admin.rs`: a client of the admin port. `wait.rs`: deadlines.
+//! - `process.rs`: child processes that are killed on drop.
+//! - `node.rs` and `valkey.rs`: chat nodes and Valkey servers.
+//! - `address.rs`: reserved loopback addresses.
+//! - `admin.rs`: a client for a chat node's admin port.
+//! - `wait.rs`: polling with a deadline.
 
 mod address;
 #[cfg(feature = "nodes")]

@@ -1,4 +1,5 @@
-//! Chat nodes on this host. A node's configuration file and log output are beside its data directory.
+//! Runs chat nodes as local processes. A node's configuration file and log file are stored next to its data
+//! directory.
 
 use std::{
     fs::{self, File},
@@ -15,7 +16,7 @@ use crate::{
     reserve,
 };
 
-/// The name, data directory and addresses of a node, which outlast its process.
+/// The name, data directory and addresses of a chat node, which stay the same across restarts.
 #[derive(Clone, Debug)]
 pub struct NodeSpec {
     pub name: String,
@@ -26,19 +27,23 @@ pub struct NodeSpec {
 }
 
 impl NodeSpec {
-    /// A node with reserved addresses, whose files are in `directory`.
+    /// Creates a spec with newly reserved addresses and a data directory inside `directory`.
     pub fn new(directory: &Path, name: String) -> Self {
         Self { data: directory.join(&name), name, irc: reserve(), admin: reserve(), peer: reserve() }
     }
 
-    /// This node's configuration, from the one that all nodes of the room share. It has no web listener. With Raft,
-    /// each node counts as a host of its own.
+    /// Builds this node's configuration from `shared`, the configuration common to all nodes of the room.
+    ///
+    /// The web listener is disabled. With Raft, each node is its own failure domain.
     pub fn config(&self, shared: &NodeConfig) -> NodeConfig {
         let mut config = NodeConfig { data: self.data.clone(), ..shared.clone() };
         let listeners = &mut config.listeners;
-        (listeners.irc, listeners.web, listeners.admin) = (Some(self.irc.into()), None, self.admin);
+        listeners.irc = Some(self.irc.into());
+        listeners.web = None;
+        listeners.admin = self.admin;
         if let LogConfig::Raft(raft) = &mut config.log {
-            (raft.name, raft.domains.host) = (self.name.clone(), self.name.clone());
+            raft.name.clone_from(&self.name);
+            raft.domains.host.clone_from(&self.name);
             raft.advertise = self.peer.to_string();
             let tls = listeners.peer.take().and_then(|peer| peer.tls);
             listeners.peer = Some(PeerListener { address: self.peer, tls });
@@ -47,47 +52,48 @@ impl NodeSpec {
     }
 }
 
-/// The log that these nodes replicate, for the configuration that they share.
+/// Returns a Raft log configuration with `nodes` as peers. [`NodeSpec::config`] fills in the per-node fields.
 pub fn raft_log<'a>(nodes: impl IntoIterator<Item = &'a NodeSpec>, shards: u16, tolerate: u16) -> LogConfig {
     let peers = nodes.into_iter().map(|node| node.peer.to_string()).collect();
-    let (name, advertise, domains) = (String::new(), String::new(), FailureDomains::default());
     LogConfig::Raft(RaftLog {
         shards,
         tolerate,
         split_history: false,
         abandon_history_of: None,
-        name,
-        advertise,
+        name: String::new(),
+        advertise: String::new(),
         peers,
-        domains,
+        domains: FailureDomains::default(),
     })
 }
 
-/// The configuration file of the node with this data directory.
+/// Returns the path of the configuration file for the node whose data directory is `data`.
 pub fn config_file(data: &Path) -> PathBuf {
     data.with_extension("yaml")
 }
 
-/// The file with everything that the node with this data directory has logged, over all its starts.
+/// Returns the path of the log output file for the node whose data directory is `data`. Each run appends to
+/// it.
 pub fn log_file(data: &Path) -> PathBuf {
     data.with_extension("log")
 }
 
-/// One run of a node. Dropping it kills the process.
+/// A running chat node process. Dropping it kills the process.
 pub struct Node {
     pub process: Process,
     log: File,
-    /// Length of the log output of earlier runs.
+    /// Byte offset in the log file at which the output of this run starts.
     log_start: u64,
 }
 
 impl Node {
-    /// Starts a node. `command` runs `chat-node`, directly or through another program.
+    /// Writes the configuration file and starts a node. `command` must run `chat-node`, directly or through a
+    /// wrapper.
     pub fn start(command: Command, config: &NodeConfig) -> Result<Self> {
         Self::start_from_text(command, &config.data, &serde_yaml::to_string(config)?)
     }
 
-    /// Starts a node with a configuration file as a person writes it.
+    /// Starts a node with `yaml` as the literal contents of its configuration file.
     pub fn start_from_text(mut command: Command, data: &Path, yaml: &str) -> Result<Self> {
         let config = config_file(data);
         fs::write(&config, yaml).with_context(|| format!("cannot write {}", config.display()))?;
@@ -97,7 +103,7 @@ impl Node {
         Ok(Self { process: Process::start_with_log(&mut command, log.try_clone()?)?, log, log_start })
     }
 
-    /// Everything that this run has logged so far.
+    /// Returns everything that this process has logged so far.
     pub fn log_output(&self) -> String {
         match read_from(&self.log, self.log_start) {
             Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),

@@ -1,4 +1,4 @@
-//! Child processes, which end with their owner.
+//! Child processes that are killed when their handle is dropped.
 
 use std::{
     env,
@@ -17,14 +17,15 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::{Deadline, PATIENCE, wait_until};
 
-/// A child process. Dropping it kills the process; unlike in a power failure, the kernel keeps its unflushed writes.
+/// A child process that is killed on drop. Unlike a power failure, this does not lose the process's unflushed
+/// writes.
 pub struct Process {
     child: Child,
     program: String,
 }
 
 impl Process {
-    /// Starts a process without input and output.
+    /// Starts a process with stdin, stdout and stderr connected to `/dev/null`.
     pub fn start(command: &mut Command) -> Result<Self> {
         Self::start_with_log(command, Stdio::null())
     }
@@ -34,7 +35,7 @@ impl Process {
         Self::spawn(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log))
     }
 
-    /// Starts a process with the input and output that the command names.
+    /// Starts a process with the stdin, stdout and stderr that are configured in `command`.
     pub fn spawn(command: &mut Command) -> Result<Self> {
         let program = command.get_program().display().to_string();
         Ok(Self { child: command.spawn().with_context(|| format!("cannot start {program}"))?, program })
@@ -44,33 +45,33 @@ impl Process {
         self.child.id()
     }
 
-    /// Takes the pipes to standard input and from standard output, if the command asked for them.
+    /// Takes the child's stdin and stdout pipes. Each is `None` unless it was configured as piped.
     pub fn take_pipes(&mut self) -> (Option<ChildStdin>, Option<ChildStdout>) {
         (self.child.stdin.take(), self.child.stdout.take())
     }
 
-    /// After [`Signal::STOP`], returns when the process has stopped.
+    /// Sends `signal` to the process. For [`Signal::STOP`], also waits until the process has stopped.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let id = Pid::from_child(&self.child);
         kill_process(id, signal).with_context(|| format!("cannot signal {}", self.program))?;
         if signal == Signal::STOP {
-            // Its threads run on until the one that gets the signal has a processor.
+            // The other threads keep running until the thread that receives the signal is scheduled.
             waitid(WaitId::Pid(id), WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)?;
         }
         Ok(())
     }
 
-    /// How the process ended, if it has.
+    /// Returns the exit status, or `None` if the process is still running.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 
-    /// Waits until the process has ended.
-    pub fn wait(&mut self, within: Duration) -> Result<ExitStatus> {
-        Deadline::after(within).until(&format!("{} has ended", self.program), || self.exit_status())
+    /// Waits for the process to exit. Fails if it is still running after `timeout`.
+    pub fn wait(&mut self, timeout: Duration) -> Result<ExitStatus> {
+        Deadline::after(timeout).until(&format!("{} has ended", self.program), || self.exit_status())
     }
 
-    /// Waits until the process accepts connections at this address. Fails at once if it ends.
+    /// Waits until the process accepts TCP connections at `address`. Fails immediately if the process exits.
     pub fn wait_until_listening(&mut self, address: SocketAddr) -> Result<()> {
         let ended = wait_until(&format!("{} listens at {address}", self.program), || {
             let ended = self.exit_status();
@@ -85,43 +86,46 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Runs a program to its end, with `input` on its standard input. A program that takes longer is killed, and the error
-/// has its output so far.
-pub fn output(command: &mut Command, input: &str, within: Duration) -> Result<Output> {
-    // Files never fill up as pipes do, and nobody waits for a grandchild to close them.
+/// Runs `command` to completion with `input` on stdin, and returns its exit status and output.
+///
+/// After `timeout`, the process is killed and the error contains its output so far.
+pub fn output(command: &mut Command, input: &str, timeout: Duration) -> Result<Output> {
+    // Use files instead of pipes: they never fill up, and reading them does not wait for a grandchild to
+    // close them.
     let (mut stdin, stdout, stderr) = (tempfile::tempfile()?, tempfile::tempfile()?, tempfile::tempfile()?);
     stdin.write_all(input.as_bytes())?;
     stdin.rewind()?;
     command.stdin(stdin).stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
-    let status = Process::spawn(command)?.wait(within);
+    let status = Process::spawn(command)?.wait(timeout);
     let (stdout, stderr) = (read_from(&stdout, 0)?, read_from(&stderr, 0)?);
     match status {
         Ok(status) => Ok(Output { status, stdout, stderr }),
-        Err(timeout) => {
-            bail!("{timeout}: {command:?} wrote: {}", String::from_utf8_lossy(&[stdout, stderr].concat()))
+        Err(error) => {
+            bail!("{error}: {command:?} wrote: {}", String::from_utf8_lossy(&[stdout, stderr].concat()))
         }
     }
 }
 
-/// Runs a program that must succeed within [`PATIENCE`]. Returns its standard output.
+/// Runs `command` and returns its stdout. Fails unless it exits successfully within [`PROCESS_TIMEOUT`].
 pub fn run(command: &mut Command, input: &str) -> Result<String> {
     let Output { status, stdout, stderr } = output(command, input, PATIENCE)?;
     ensure!(status.success(), "{command:?} ended with {status}: {}", String::from_utf8_lossy(&stderr).trim());
     Ok(String::from_utf8_lossy(&stdout).into_owned())
 }
 
-/// The file of a program in `PATH`.
+/// Searches `PATH` for the binary `name` and returns its path.
 pub fn find_program(name: &str) -> Option<PathBuf> {
-    env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join(name)).find(|file| file.is_file())
+    env::split_paths(&env::var_os("PATH")?).map(|directory| directory.join(name)).find(|file| file.is_file())
 }
 
-/// The bytes of a file from an offset on. The position at which a child writes does not move.
+/// Reads `file` from `offset` to its end. Does not move the file cursor, which a child process may be writing
+/// at.
 pub(crate) fn read_from(file: &File, offset: u64) -> Result<Vec<u8>> {
     let mut bytes = vec![0; usize::try_from(file.metadata()?.len().saturating_sub(offset))?];
     file.read_exact_at(&mut bytes, offset)?;
@@ -143,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_a_server_that_has_ended() {
+    fn waiting_for_a_server_fails_if_it_has_exited() {
         let mut server = Process::start(&mut Command::new("false")).unwrap();
         let error = server.wait_until_listening(crate::reserve()).unwrap_err().to_string();
         assert!(error.starts_with("false ended with exit status: 1 before it listened"), "{error}");

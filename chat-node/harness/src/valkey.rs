@@ -1,4 +1,4 @@
-//! A Valkey or Redis server of this host.
+//! Starts a local Valkey or Redis server.
 
 use std::{
     net::SocketAddr,
@@ -11,15 +11,18 @@ use anyhow::{Context, Result};
 
 use crate::process::{Process, find_program};
 
-/// The programs that are looked for, and the names to run them under. Debian's package `redis-tools` has
-/// the server under the last of these names, without a service that starts by itself.
+/// Server binaries to search for, as pairs of file name and `argv[0]`.
+///
+/// Debian's `redis-tools` package ships the server as `redis-check-rdb`, and does not install a service that
+/// starts automatically.
 const PROGRAMS: [(&str, &str); 3] = [
     ("valkey-server", "valkey-server"),
     ("redis-server", "redis-server"),
     ("redis-check-rdb", "redis-server"),
 ];
 
-/// Starts a server with its data in `directory` and further arguments. Returns when it listens.
+/// Starts a server that stores its data in `directory`, and waits until it listens at `address`. `arguments`
+/// are appended to its command line.
 pub fn start(address: SocketAddr, directory: &Path, arguments: &[&str]) -> Result<Process> {
     let mut command = program()?;
     command.args(["--bind", &address.ip().to_string(), "--port", &address.port().to_string()]);
@@ -29,13 +32,13 @@ pub fn start(address: SocketAddr, directory: &Path, arguments: &[&str]) -> Resul
     Ok(server)
 }
 
-/// The server's program, without arguments.
+/// Returns a command without arguments that runs the installed Valkey or Redis server.
 pub fn program() -> Result<Command> {
     let (file, name) = PROGRAMS.iter().find_map(|(file, name)| Some((find_program(file)?, name))).context(
         "the room needs a store: install valkey-server or redis-server (on Debian, redis-tools is enough)",
     )?;
     let mut command = Command::new(file);
-    // The name tells the program to be a server.
+    // The binary runs as a server depending on its `argv[0]`.
     command.arg0(name);
     Ok(command)
 }

@@ -1,4 +1,4 @@
-//! Waits with one deadline for all their attempts.
+//! Polling and retrying with an overall deadline.
 
 use std::{
     fmt::Display,
@@ -8,12 +8,14 @@ use std::{
 
 use anyhow::{Result, bail};
 
-/// Time for a process to start, answer or end, even on a slow host.
+/// Default timeout for a process to start, respond or exit. It is long enough for a slow host.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The end of a wait. In its errors, `what` completes the sentence "timed out waiting until …".
+/// A deadline for polling or retrying.
+///
+/// The `what` parameter of its methods completes the error message "timed out waiting until …".
 #[derive(Clone, Copy, Debug)]
 pub struct Deadline {
     start: Instant,
@@ -21,11 +23,11 @@ pub struct Deadline {
 }
 
 impl Deadline {
-    pub fn after(within: Duration) -> Self {
-        Self { start: Instant::now(), within }
+    pub fn after(timeout: Duration) -> Self {
+        Self { start: Instant::now(), within: timeout }
     }
 
-    /// Fails if the deadline has passed. For loops that do more than poll.
+    /// Returns an error if the deadline has passed. Use it in loops that do more than poll.
     pub fn check(self, what: &str) -> Result<()> {
         if self.start.elapsed() > self.within {
             bail!("timed out after {:?} waiting until {what}", self.within);
@@ -33,7 +35,7 @@ impl Deadline {
         Ok(())
     }
 
-    /// Polls until `probe` returns a value.
+    /// Polls `probe` until it returns a value. Fails when the deadline passes.
     pub fn until<T>(self, what: &str, mut probe: impl FnMut() -> Option<T>) -> Result<T> {
         loop {
             if let Some(value) = probe() {
@@ -44,7 +46,8 @@ impl Deadline {
         }
     }
 
-    /// Repeats an attempt until it succeeds. The error ends with that of the last attempt.
+    /// Retries `attempt` until it succeeds. If the deadline passes, the error includes the last attempt's
+    /// error.
     pub fn retry<T, E: Display>(self, what: &str, mut attempt: impl FnMut() -> Result<T, E>) -> Result<T> {
         let mut last = String::new();
         let value = self.until(what, || attempt().map_err(|error| last = format!("{error:#}")).ok());
@@ -52,7 +55,7 @@ impl Deadline {
     }
 }
 
-/// Polls until `probe` returns a value, for [`PATIENCE`] at most.
+/// Polls `probe` until it returns a value. Fails after [`PROCESS_TIMEOUT`].
 pub fn wait_until<T>(what: &str, probe: impl FnMut() -> Option<T>) -> Result<T> {
     Deadline::after(PATIENCE).until(what, probe)
 }

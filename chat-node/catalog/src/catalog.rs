@@ -1,4 +1,5 @@
-//! The list of a shard's segments. It is stored as the first chunk of its snapshot.
+//! The catalog, which lists a shard's history segments. It is stored as the first chunk of the shard's
+//! snapshot.
 
 use std::sync::Arc;
 
@@ -11,42 +12,46 @@ use serde::{Deserialize, Serialize};
 
 use crate::segment::{Segment, verify_chunk};
 
-/// The version of catalogs, segments and blocks.
+/// Format version of catalogs, segments and blocks.
 const FORMAT: u8 = 1;
-/// The same, with a cutoff before the catalog.
+/// Format version of a catalog whose encoding starts with a [`Cutoff`].
 const FORMAT_WITH_CUTOFF: u8 = 2;
 
-/// The end of the history that a node lacks.
+/// The position up to which a chat node does not store a shard's history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Cutoff {
     pub position: Position,
-    /// Segments of an earlier lineage may have other messages up to that position.
+    /// Lineage (generation of the log) that `position` refers to. Segments from an earlier lineage may
+    /// contain different messages up to that position.
     pub lineage: Lineage,
 }
 
 impl Cutoff {
-    /// Whether nothing is cut off.
+    /// Returns whether there is no cutoff, which means that no history is missing.
     pub fn is_none(self) -> bool {
         self.position == Position(0)
     }
 }
 
+/// The list of segments that store a shard's message history.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Catalog {
-    /// Those of its snapshot.
+    /// Log lineage of the snapshot that contains this catalog.
     pub lineage: Lineage,
+    /// Log index of the snapshot that contains this catalog.
     pub index: Index,
     #[serde(skip)]
     pub cutoff: Cutoff,
-    /// The segments have every message after the cutoff, up to this position, that still exists.
+    /// Last position covered by the catalog. The segments contain every retained message after the cutoff, up
+    /// to and including this position.
     pub through: Position,
-    /// In order. Between two there may be positions without messages.
+    /// The segments, sorted by position. A range of positions without messages may have no segment.
     pub segments: Vec<Arc<Segment>>,
 }
 
 impl Catalog {
     pub fn decode(bytes: &[u8]) -> Result<Self, ChunkError> {
-        let damaged = |what: &str| ChunkError::Damaged(format!("the catalog of history {what}"));
+        let damaged = |what: &str| ChunkError::Damaged(format!("the history catalog {what}"));
         match bytes {
             [FORMAT, rest @ ..] => postcard::from_bytes(rest).map_err(|_| damaged("cannot be decoded")),
             [FORMAT_WITH_CUTOFF, rest @ ..] => postcard::from_bytes(rest)
@@ -60,7 +65,7 @@ impl Catalog {
         Self::decode(&verify_chunk(file, chunks.read(shard, file, 0..file.bytes)?)?)
     }
 
-    /// The catalog of the shard's newest snapshot; an empty one if it has none.
+    /// Reads the catalog of the shard's latest snapshot. Returns an empty catalog if there is no snapshot.
     pub fn newest(chunks: &dyn Chunks, shard: ShardId) -> Result<Self, ChunkError> {
         chunks.catalog(shard)?.map_or_else(|| Ok(Self::default()), |file| Self::read(chunks, shard, &file))
     }
@@ -75,9 +80,14 @@ impl Catalog {
         NewChunk { first: Position(0), last: self.through, bytes }
     }
 
-    /// A snapshot with these segments, whose chunks must be stored.
+    /// Builds a snapshot that contains this catalog, and updates the catalog's lineage, index and position
+    /// from `meta`.
+    ///
+    /// The chunks of all segments must already be stored.
     pub fn snapshot(&mut self, meta: SnapshotMeta, state: Vec<u8>) -> NewSnapshot {
-        (self.lineage, self.index, self.through) = (meta.lineage, meta.index, meta.position);
+        self.lineage = meta.lineage;
+        self.index = meta.index;
+        self.through = meta.position;
         NewSnapshot {
             kept_chunks: self.files(),
             new_chunks: vec![self.encode()],
@@ -85,7 +95,7 @@ impl Catalog {
         }
     }
 
-    /// The chunks of its segments, each once.
+    /// Returns the chunk files of all segments, sorted and without duplicates.
     pub fn files(&self) -> Vec<ChunkRef> {
         let chunks = self.segments.iter().flat_map(|segment| &segment.chunks);
         let mut files: Vec<_> = chunks.map(|chunk| chunk.file).collect();
@@ -94,7 +104,7 @@ impl Catalog {
         files
     }
 
-    /// Size of its segments.
+    /// Returns the total size of the chunk files in bytes.
     pub fn bytes(&self) -> u64 {
         self.files().iter().map(|file| file.bytes).sum()
     }
@@ -103,8 +113,11 @@ impl Catalog {
         self.segments.len()
     }
 
-    /// This catalog with the older messages from the segments of `own`, which another node of the room has written. So a
-    /// node that was away needs only what it has missed.
+    /// Returns a copy of this catalog that takes its older messages from the segments of `own`, the local
+    /// catalog.
+    ///
+    /// `self` is a catalog that another chat node wrote. Reusing local segments lets a node that was offline
+    /// fetch only the messages that it missed.
     #[must_use]
     pub fn continuing(&self, own: &Self) -> Self {
         if own.lineage != self.lineage || !(self.cutoff.position..=self.through).contains(&own.through) {
@@ -116,14 +129,15 @@ impl Catalog {
         Self { segments: segments.collect(), cutoff: own.cutoff, ..*self }
     }
 
-    /// Whether it has the messages right before a cutoff.
+    /// Returns whether this catalog covers the positions immediately before `cutoff`.
     pub fn precedes(&self, cutoff: Cutoff) -> bool {
         self.lineage >= cutoff.lineage
             && self.cutoff.position < cutoff.position
             && cutoff.position <= self.through
     }
 
-    /// Takes over the segments of `older` that precede this catalog, if there are any.
+    /// Prepends the segments of `older` that lie before this catalog's cutoff, and lowers the cutoff. Does
+    /// nothing if `older` does not reach the cutoff.
     pub fn prepend(&mut self, older: &Self) {
         if older.precedes(self.cutoff) {
             self.segments.splice(..0, older.between(older.cutoff.position, self.cutoff.position));
@@ -132,17 +146,19 @@ impl Catalog {
     }
 
     pub fn lower_cutoff(&mut self, position: Position) {
-        // As it is after decoding, so that the two are equal.
+        // Decoding a catalog without a cutoff yields the default cutoff. Use the same value, so that the
+        // catalogs compare equal.
         self.cutoff =
             if position == Position(0) { Cutoff::default() } else { Cutoff { position, ..self.cutoff } };
     }
 
-    /// The segments that end at a position or before it.
+    /// Returns the segments that end at or before `position`.
     pub fn up_to(&self, position: Position) -> &[Arc<Segment>] {
         &self.segments[..self.segments.partition_point(|segment| segment.through <= position)]
     }
 
-    /// Drops the segments up to a cutoff, since other nodes have their messages.
+    /// Removes the segments that end at or before `cutoff`, and raises the catalog's cutoff to match. Used
+    /// when other chat nodes store their messages.
     pub fn release(&mut self, cutoff: Cutoff) {
         let count = self.up_to(cutoff.position).len();
         if let Some(last) = self.segments.drain(..count).next_back() {
@@ -150,21 +166,23 @@ impl Catalog {
         }
     }
 
-    /// Segments that stand for the messages after one position, up to another.
+    /// Returns copies of the segments, trimmed to the positions in `(after, through]`.
     pub fn between(&self, after: Position, through: Position) -> impl Iterator<Item = Arc<Segment>> {
         let overlapping =
             self.segments.iter().filter(move |found| found.through > after && found.after < through);
         overlapping.filter_map(move |segment| {
             let mut part = Segment::clone(segment);
-            (part.after, part.through) = (part.after.max(after), part.through.min(through));
-            // After a restore, later positions are used again.
+            part.after = part.after.max(after);
+            part.through = part.through.min(through);
+            // A restore reuses later positions, so `filtered_at` must not refer to them.
             part.filtered_at = part.filtered_at.min(through);
             part.chunks.retain(|chunk| chunk.file.last > after && chunk.file.first <= through);
             (!part.chunks.is_empty()).then(|| Arc::new(part))
         })
     }
 
-    /// Puts a segment in the place of those that lie within it.
+    /// Replaces the segments that overlap the range of `segment` with `segment`. If `segment` has no chunks,
+    /// they are only removed.
     pub fn replace(&mut self, segment: Segment) {
         self.segments.retain(|old| old.through <= segment.after || old.after >= segment.through);
         if !segment.chunks.is_empty() {

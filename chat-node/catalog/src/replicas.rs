@@ -1,4 +1,5 @@
-//! The other nodes that store history themselves, and this node's part among them.
+//! Access to the history that other chat nodes store, and this node's responsibility for each shard's
+//! history.
 
 use std::sync::Arc;
 
@@ -7,31 +8,39 @@ use chat_log::chunks::Chunks;
 
 use crate::catalog::{Catalog, Cutoff};
 
-/// The task of a node for the history of one shard.
+/// What a chat node must do with its local copy of a shard's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Duty {
-    /// It copies what it lacks. Its segments have to reach this position, up to which others may drop theirs.
+    /// Store the whole history, and copy any missing part from other nodes.
+    ///
+    /// The local segments must reach the given position, because other nodes may drop their segments up to
+    /// it.
     Keep(Position),
-    /// It neither copies nor drops anything.
+    /// Leave the local history as it is: copy nothing and drop nothing.
     Hold,
-    /// It drops the segments up to this cutoff.
+    /// Drop the local segments up to the given cutoff.
     Release(Cutoff),
-    /// Nobody has what it lacks, and an administrator has given that up.
+    /// Give up on the missing history. No node has it, and an administrator has accepted the loss.
     Abandon,
 }
 
-/// No call blocks.
+/// Tells a chat node where other copies of a shard's history are, and which history to store locally. None of
+/// the methods block.
 pub trait Replicas: Send + Sync {
-    /// The other nodes that may have the message at this position, the most promising first.
+    /// Returns the chunk stores of the other chat nodes that may have the message at `position`, best
+    /// candidate first.
     fn having(&self, shard: ShardId, position: Position) -> Vec<Arc<dyn Chunks>>;
 
+    /// Returns what this chat node must do with its copy of the shard's history.
     fn duty(&self, shard: ShardId) -> Duty;
 
-    /// Segments that are complete on this node's disk, although no snapshot lists them.
+    /// Returns a catalog of imported segments that are complete on the local disk, but not yet listed in a
+    /// snapshot.
     fn import(&self, shard: ShardId) -> Option<Arc<Catalog>>;
 }
 
-/// For a single node, and for those that share a store.
+/// A [`Replicas`] implementation without other nodes. Used by a single chat node, and by chat nodes that
+/// share an external store.
 pub struct NoReplicas;
 
 impl Replicas for NoReplicas {

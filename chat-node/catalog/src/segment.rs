@@ -1,4 +1,6 @@
-//! The description of a segment and its chunks. A chunk is a sequence of blocks, followed by their index and that of their words.
+//! Metadata of history segments and their chunks.
+//!
+//! A chunk consists of blocks of messages, followed by a block index and a word index.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -9,16 +11,21 @@ use chat_entry::{
 use chat_log::{chunks::ChunkError, snapshot::ChunkRef};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+/// Metadata of the stored messages in one range of a shard's positions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Segment {
-    /// It stands for the messages after this position, up to `through`. Its chunks may have others, which do not count.
+    /// Exclusive start of the segment's range, `(after, through]`. Messages in the chunks that lie outside
+    /// this range are ignored.
     pub after: Position,
     pub through: Position,
     pub chunks: Vec<Chunk>,
-    /// It has nothing that was gone at this position and time of the shard.
+    /// Shard position at which the segment was last filtered. Messages that had been deleted or had expired
+    /// by then are not in the segment.
     pub filtered_at: Position,
+    /// Shard time at which the segment was last filtered, in Unix milliseconds.
     pub filtered_ms: u64,
-    /// Evenly spread over its bytes: they tell how much of it is gone, without a read.
+    /// Sample of messages, evenly spaced over the segment's bytes. Used to estimate how much of the segment
+    /// has been deleted without reading it.
     pub samples: Vec<(ConversationKey, Stamp)>,
 }
 
@@ -26,19 +33,19 @@ pub struct Segment {
 pub struct Chunk {
     pub file: ChunkRef,
     pub index: Slice,
-    /// The head of its word index, if it has one.
+    /// Location of the header of the chunk's word index, or `None` if the chunk has no word index.
     pub words: Option<Slice>,
     pub extent: Extent,
 }
 
-/// An entry of a chunk's index.
+/// An entry in a chunk's block index: the location and bounds of one block of messages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Block {
     pub slice: Slice,
     pub extent: Extent,
 }
 
-/// Bytes of a chunk, with their checksum.
+/// A byte range within a chunk, with the CRC-32C of its contents.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Slice {
     offset: u32,
@@ -46,7 +53,7 @@ pub struct Slice {
     crc: u32,
 }
 
-/// The messages of a block or chunk lie within these bounds.
+/// The range of sort keys and timestamps of the messages in a block or chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Extent {
     pub first: SortKey,
@@ -55,15 +62,16 @@ pub struct Extent {
     pub newest_ms: u64,
 }
 
-/// The conversation and the counters of a message, by which a segment is sorted.
+/// The key by which messages are sorted in a segment: first by conversation, then by position.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SortKey {
     pub key: ConversationKey,
-    /// Position in the shard that stores the message.
+    /// Position of the message in the shard that stores it.
     pub at: Position,
-    /// Position in the shard that numbered the message.
+    /// Position in the message's ID. It differs from `at` for a direct message that was copied from another
+    /// shard.
     pub position: Position,
-    /// Number of the message within its conversation.
+    /// Sequence number of the message within its conversation.
     pub number: u64,
 }
 
@@ -76,14 +84,14 @@ impl Segment {
         self.chunks.iter().map(|chunk| chunk.file.bytes).sum()
     }
 
-    /// None without messages.
+    /// Returns the combined bounds of all chunks, or `None` if the segment has no messages.
     pub fn extent(&self) -> Option<Extent> {
         self.chunks.iter().map(|chunk| chunk.extent).reduce(Extent::followed_by)
     }
 }
 
 impl Slice {
-    /// Appends the bytes to a chunk.
+    /// Appends `bytes` to `chunk`, and returns the slice that refers to them.
     pub fn append(chunk: &mut Vec<u8>, bytes: &[u8]) -> Self {
         let [offset, length] =
             [chunk.len(), bytes.len()].map(|n| u32::try_from(n).expect("a chunk is small"));
@@ -107,7 +115,7 @@ impl Slice {
         postcard::from_bytes(self.verify(bytes)?).map_err(|_| self.unreadable())
     }
 
-    /// Returns the error for a slice whose checksum matches, but which cannot be decoded.
+    /// Returns the error to report when the slice has a valid checksum but cannot be decoded.
     pub fn unreadable(self) -> ChunkError {
         ChunkError::Damaged(format!("its content at byte {} cannot be decoded", self.offset))
     }
@@ -126,7 +134,7 @@ impl Extent {
         Self { first: self.first, last: next.last, oldest_ms, newest_ms }
     }
 
-    /// The conversations of its messages lie in this range.
+    /// Returns the range of conversation keys that the extent covers.
     pub fn keys(&self) -> RangeInclusive<ConversationKey> {
         self.first.key..=self.last.key
     }

@@ -32,26 +32,28 @@ use crate::{
     settings::Settings,
 };
 
-/// A command, by the shards that accept it.
+/// A state machine command, grouped by the kind of shard that accepts it.
 ///
-/// Every proposal has exactly one outcome (see `chat_state::outcome`): one event or one refusal. The
-/// session splits commands with several targets. Add variants only at the end, since their numbers
-/// are part of the log format.
+/// Every proposal has exactly one outcome (see `chat_state::outcome`): one event or one rejection. The
+/// session layer therefore splits IRC commands that have several targets.
+///
+/// Add variants only at the end, because their indexes are part of the log format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// Accepted by every shard.
+    /// A command that every shard accepts.
     Common(CommonCommand),
-    /// Accepted by shard 0, the directory.
+    /// A command for the directory shard (shard 0).
     Directory(DirectoryCommand),
-    /// Accepted by the channel shards, 1..=S.
+    /// A command for a channel shard (any shard except shard 0).
     Channel(ChannelCommand),
 }
 
 impl Command {
-    /// The lowest feature level of a shard at which it accepts the command: what the command changes is
-    /// part of the state from then on.
+    /// Returns the lowest feature level at which a shard accepts this command.
+    ///
+    /// The data that the command changes is part of the shard's state from that level on.
     pub fn since(&self) -> FeatureLevel {
-        let is_first = match self {
+        let is_in_first_level = match self {
             Self::Common(
                 CommonCommand::SetGracePeriod(_) | CommonCommand::Delete(_) | CommonCommand::Sweep,
             )
@@ -113,71 +115,80 @@ impl Command {
                     | ChannelCommand::Copy { .. }
             ),
         };
-        if is_first { FeatureLevel::FIRST } else { FeatureLevel(3) }
+        if is_in_first_level { FeatureLevel::FIRST } else { FeatureLevel(3) }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum CommonCommand {
-    /// Replaces the settings if its revision is higher than the current one.
+    /// Replaces the settings if the new revision is higher than the current revision.
     Settings(Arc<Settings>),
-    /// Raises the feature level if it is higher than the current one.
+    /// Raises the shard's feature level. Has no effect unless the given level is higher than the current
+    /// level.
     RaiseLevel(FeatureLevel),
-    /// Ends an incarnation of a node: the shard accepts no more proposals from it. The directory
-    /// also detaches its sessions.
+    /// Ends an incarnation (one process run) of a chat node, so that the shard rejects its further proposals.
+    /// The directory shard also detaches its sessions.
     DropNode(Incarnation),
-    /// Continues the log under a new lineage. The store is not the process it was, so whatever
-    /// followed the entries that it still holds may be lost. Has no sequence number (stamp 0/0):
-    /// the node that opens the lineage in the store appends this in the same step.
+    /// Starts a new lineage (generation) of the log, because the store was restarted or replaced and may have
+    /// lost its latest entries.
+    ///
+    /// The chat node that opens the lineage in the store appends this command in the same step. The proposal
+    /// has incarnation 0 and sequence number 0.
     BeginLineage(Lineage),
     SetGracePeriod(GracePeriod),
-    /// Deletes something that has waited for its grace period.
+    /// Carries out a deletion that was delayed by a grace period.
     Delete(Deletion),
-    /// Has no event. Nodes answer it with a snapshot, so that removed text leaves logs and segments in an idle room too.
+    /// Makes the chat nodes write a snapshot, so that deleted text is purged from logs and segments even in
+    /// an idle room. Produces no event.
     Sweep,
     SetReplayBudget(ReplayBudget),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum DirectoryCommand {
-    /// Registers a node and starts its incarnation. Has no sequence number (stamp 0/0); idempotent
-    /// by `nonce`. Earlier incarnations of the same member end, and their sessions are detached.
+    /// Registers a chat node and starts a new incarnation (process run) of it.
+    ///
+    /// Earlier incarnations of the same member end, and their sessions are detached. The proposal has
+    /// incarnation 0 and sequence number 0, so `nonce` makes it idempotent.
     RegisterNode {
         member: MemberId,
         nonce: u64,
         level: FeatureLevel,
     },
-    /// Registers a new client: opens a user and its first session. There is no origin yet, so the
-    /// node finds the outcome by `request`.
+    /// Registers a new client by creating a user and its first session.
     ///
-    /// If the nick belongs to a user that can be displaced (all its sessions are detached, and none
-    /// can resume), that user closes and *its* `Closing` is the outcome. The proposer then waits
-    /// for the matching `NickReleased` and proposes again.
+    /// The proposal has no origin yet, so the chat node matches the outcome by `request`.
+    ///
+    /// The nick's current owner is displaced if all its sessions are detached and none can resume. In that
+    /// case, the outcome is that user's `Closing` event. The proposer then waits for the matching
+    /// `NickReleased` and proposes again.
     Open(Box<OpenSession>),
-    /// Changes the nick of the origin's user. If the owner of the nick can be displaced, this works
-    /// as in `Open`.
+    /// Changes the requesting user's nick. If another user has the nick, that user may be displaced, as
+    /// described for `Open`.
     Nick {
         nick: String,
     },
-    /// Marks the origin's session as away; `None` marks it as back.
+    /// Marks the requesting session as away, or as back if `message` is `None`.
     Away {
         message: Option<String>,
     },
-    /// Changes the real name (SETNAME).
+    /// Changes the requesting user's real name (SETNAME).
     RealName {
         real_name: String,
     },
-    /// Changes the user's own modes.
+    /// Sets and clears modes of the requesting user.
     UserModes {
         set: UserModes,
         clear: UserModes,
     },
-    /// Allows the user to propose to these shards from now on.
+    /// Allows the requesting user to propose commands to the given shards.
     Reach {
         shards: Vec<ShardId>,
     },
-    /// Reports that the connection of this session is gone. The resume window begins; a session
-    /// that cannot resume ends at once. Refused as stale unless `generation` is the current one.
+    /// Reports that a session has lost its connection, which starts its resume window.
+    ///
+    /// A session that cannot resume is closed immediately. The command is rejected as stale unless
+    /// `generation` is the session's current generation.
     Detach {
         session: SessionId,
         generation: Generation,
@@ -185,86 +196,94 @@ pub enum DirectoryCommand {
     },
     /// Resumes a session: attaches it to a new connection and rotates its token.
     Attach(Box<AttachSession>),
-    /// Reports that the session's new token has reached its client, which invalidates the previous
-    /// one.
+    /// Reports that the client has received its new resume token, which invalidates the previous token.
     ConfirmToken {
         session: SessionId,
         generation: Generation,
     },
-    /// Ends a session after a QUIT or because the server closed it. The last session of a user
-    /// closes the user.
+    /// Closes a session after a QUIT or a disconnect by the server. Closing a user's last session also closes
+    /// the user.
     Close {
         session: SessionId,
         generation: Generation,
         reason: String,
     },
-    /// Ends a detached session whose resume window has passed. Refused if the session was resumed
-    /// meanwhile.
+    /// Closes a detached session whose resume window has expired. Rejected if the session has been resumed in
+    /// the meantime.
     Expire {
         session: SessionId,
         generation: Generation,
     },
-    /// Releases the nick of a closing user. Every shard that the user could reach has forgotten it,
-    /// at these positions.
+    /// Releases the nick of a closing user, after every shard that the user had access to has removed the
+    /// user.
+    ///
+    /// `forgotten` lists the position of the removal in each shard.
     ReleaseNick {
         user: UserId,
         forgotten: Vec<(ShardId, Position)>,
     },
-    /// Sets how many nodes may fail at the same time; see `chat_state::directory::Tolerance`.
-    /// `revision` is that of the settings in the node's configuration file, or 0.
+    /// Sets how many chat nodes may fail at the same time. See `chat_state::directory::Tolerance`.
+    ///
+    /// `revision` is the settings revision in the proposing node's configuration file, or 0 if it has none.
     SetTolerance {
         revision: u64,
         node_failures: u16,
     },
-    /// Like `Detach`, but the node itself has closed the connection, and the client is to resume on
-    /// another node. A session that can resume is kept beyond the limits on detached sessions, since
-    /// the client did not cause this.
+    /// Detaches a session whose connection the chat node closed so that the client resumes on another node.
+    ///
+    /// Unlike with `Detach`, a resumable session is exempt from the limits on detached sessions, because the
+    /// client did not cause the disconnect.
     SendAway {
         session: SessionId,
         generation: Generation,
         reason: String,
     },
-    /// Registers an account with the name of the origin's nick, and signs the user in.
+    /// Registers an account named after the requesting user's nick, and signs the user in.
     RegisterAccount {
         password: PasswordKeys,
     },
-    /// Signs the origin's user in. Its node has verified that it may.
+    /// Signs the requesting user in to an account. The proposing chat node has already verified the
+    /// credentials.
     SignIn(SignedIn),
-    /// Like `Open`, by somebody who signed in as in `SignIn`, or whose address others do not see. If a
-    /// user of the same account has the nick, the client gets a further session of that user.
+    /// Like `Open`, but for a client that has signed in or whose IP address is hidden from other users.
+    ///
+    /// If the nick belongs to a user of the same account, the client gets an additional session of that user.
     OpenAs {
         signed_in: Option<SignedIn>,
-        /// The key for hidden hosts, if the room has none yet; none if the host is not to be hidden.
+        /// Key for deriving hidden hosts (cloaks), adopted only if the room has no key yet. `None` if the
+        /// client's address is not to be hidden.
         host_key: Option<HostKey>,
         open: Box<OpenSession>,
     },
-    /// Changes the password of the account in which the origin's user is signed in.
+    /// Changes the password of the requesting user's account.
     SetPassword {
         password: PasswordKeys,
     },
-    /// Deletes the account in which the origin's user is signed in, and if asked to, everything that
-    /// its users wrote, as far as there is history of it.
+    /// Deletes the requesting user's account. With `with_messages`, also erases the account's messages from
+    /// history.
     DeleteAccount {
         with_messages: bool,
     },
-    /// Creates or changes an account that administrators manage. People cannot change it themselves. Without
-    /// credentials, locks it for the grace period; below [`deletions::SINCE`], deletes it.
+    /// Creates or updates an administrator-managed account, which its users cannot change themselves.
+    ///
+    /// If `credentials` is `None`, the account is locked for the deletion grace period. Below feature level
+    /// [`deletions::SINCE`], it is deleted immediately instead.
     ManageAccount {
         account: String,
         credentials: Option<Credentials>,
     },
-    /// Makes the origin's user a server operator, or an ordinary user again. Its node has verified
-    /// that the user may be one.
+    /// Grants or revokes the requesting user's server operator status. The proposing chat node has already
+    /// checked the authorization.
     ServerOperator {
         is_operator: bool,
     },
-    /// Ends all sessions of a user; only server operators may.
+    /// Closes all sessions of a user (KILL). Requires server operator status.
     Kill {
         user: UserId,
         reason: String,
     },
-    /// Refuses new users that match the mask, for this time or until it is removed; only server
-    /// operators may.
+    /// Rejects new users that match `mask`. The ban lasts for `seconds`, or until it is removed if that is
+    /// `None`. Requires server operator status.
     BanFromServer {
         mask: String,
         seconds: Option<u64>,
@@ -273,40 +292,42 @@ pub enum DirectoryCommand {
     UnbanFromServer {
         mask: String,
     },
-    /// Whether the user of the origin's account stays in its channels without a client.
+    /// Sets whether the requesting account's user stays in its channels while no client is connected.
     SetAlwaysOn {
         is_on: bool,
     },
-    /// Ends a user that has had no client for 30 days, or whose account is gone.
+    /// Closes a user that has had no client for 30 days, or whose account has been deleted.
     EndAbsence {
         user: UserId,
     },
-    /// Gives somebody else's account a new password, or deletes it if there is none; only server
-    /// operators may.
+    /// Resets the password of another user's account, or deletes the account if `password` is `None`.
+    /// Requires server operator status.
     ModerateAccount {
         account: String,
         password: Option<PasswordKeys>,
     },
-    /// The origin's user has read a conversation up to this time.
+    /// Records that the requesting user has read the conversation `target` up to the time `at_ms`.
     MarkRead {
         target: String,
         at_ms: u64,
     },
-    /// Tells everybody something; only server operators may.
+    /// Sends an announcement to all users. Requires server operator status.
     Announce {
         text: String,
     },
-    /// No shard has messages of these users any more.
+    /// Records that the messages of the given users have been erased from every shard.
     Erased {
         users: BTreeSet<UserId>,
     },
-    /// Whether a TLS certificate signs in to the account of the origin's user. Its node has verified
-    /// that the client has the certificate's key.
+    /// Adds or removes a TLS client certificate as a credential of the requesting user's account.
+    ///
+    /// The proposing chat node has verified that the client holds the certificate's private key.
     SetCertificate {
         certificate: Fingerprint,
         signs_in: bool,
     },
-    /// A token signs in to the account from now on. Of more than `most`, the oldest go.
+    /// Adds a device token that can sign in to the account. If the account then has more than `max_devices`
+    /// tokens, the oldest are removed.
     RememberDevice {
         signed_in: SignedIn,
         token: TokenHash,
@@ -316,31 +337,33 @@ pub enum DirectoryCommand {
         account: String,
         token: TokenHash,
     },
-    /// Ends all sessions of the origin's account, and makes its tokens void.
+    /// Closes all sessions of the requesting user's account, and revokes its device tokens.
     SignOutEverywhere,
-    /// Opens a user that keeps direct messages for the owner of an account, whose nick nobody has. If its last owner
-    /// is closing, the proposer waits as for an `Open`.
+    /// Creates a user that receives direct messages for an offline account, whose nick is not in use.
+    ///
+    /// If the nick's previous user is still closing, the proposer waits and retries as for `Open`.
     OpenMailbox {
         account: String,
-        /// As in [`OpenSession`].
+        /// Number of channel shards in the room.
         shards: u16,
     },
-    /// Registers an account for a client that has no session yet. The node finds the outcome by `request`.
+    /// Registers an account for a client that has no session yet. The chat node matches the outcome by
+    /// `request`.
     RegisterBeforeOpen {
         request: u64,
         account: String,
         password: PasswordKeys,
     },
     Provider(ProviderCommand),
-    /// Every channel shard knows that this account was deleted.
+    /// Discards the record of a deleted account, once every channel shard has processed the deletion.
     ForgetAccount {
         account: AccountNumber,
     },
-    /// Marks a user as away whose remaining sessions are.
+    /// Marks a user as away because all its remaining sessions are away.
     AnnounceAway {
         user: UserId,
     },
-    /// Adds a preference of the origin's person, or removes it.
+    /// Adds or removes a preference of the requesting account or guest.
     SetPreference {
         preference: Preference,
         is_set: bool,
@@ -348,14 +371,14 @@ pub enum DirectoryCommand {
 }
 
 impl DirectoryCommand {
-    /// The lowest feature level at which the log may contain `SendAway`, and everything about
-    /// accounts and server operators.
+    /// Lowest feature level that supports `DetachForRelocation`, as well as accounts and server operators.
     pub const SEND_AWAY_SINCE: FeatureLevel = FeatureLevel(3);
 
-    /// The same for the commands from `RememberDevice` on.
+    /// Lowest feature level that supports device tokens, mailboxes, and registering an account without a
+    /// session.
     pub const DEVICES_SINCE: FeatureLevel = FeatureLevel(4);
 
-    /// The client that wants to be registered, if the command asks for that.
+    /// Returns the session to open if this is an `Open` or `OpenWithIdentity` command.
     pub fn opens(&self) -> Option<&OpenSession> {
         match self {
             Self::Open(open) | Self::OpenAs { open, .. } => Some(open),
@@ -366,33 +389,33 @@ impl DirectoryCommand {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OpenSession {
-    /// Node-local number of the connection that waits for the outcome.
+    /// Node-local ID of the connection that is waiting for the outcome.
     pub request: u64,
     pub nick: String,
     pub username: String,
     pub host: String,
     pub real_name: String,
-    /// Whether the connection uses TLS. If so, the token is valid over TLS only.
+    /// Whether the connection uses TLS. If so, the resume token is valid only over TLS.
     pub secure: bool,
-    /// Present if the client has the resume capability.
+    /// Hash of the session's resume token, or `None` if the client has not enabled the resume capability.
     pub token: Option<TokenHash>,
-    /// Number of channel shards in the room, so that the user's home shard is reachable from the
-    /// start.
+    /// Number of channel shards in the room. Used to give the new user immediate access to the shard that
+    /// stores its direct messages.
     pub shards: u16,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AttachSession {
-    /// Node-local number of the connection that waits for the outcome.
+    /// Node-local ID of the connection that is waiting for the outcome.
     pub request: u64,
-    /// Hash of the token that the client presented.
+    /// Hash of the resume token that the client presented.
     pub shown: TokenHash,
-    /// Hash of the new token that the client gets in return.
+    /// Hash of the new resume token, which replaces the presented token.
     pub token: TokenHash,
     pub secure: bool,
 }
 
-/// SHA-256 of a token that resumes a session or signs in. The log never contains the token itself.
+/// SHA-256 hash of a resume token or a sign-in token. The log never contains the token itself.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TokenHash(pub [u8; 32]);
 
@@ -404,8 +427,8 @@ impl std::fmt::Debug for TokenHash {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserModes {
-    /// `i`: hidden from strangers in WHO.
+    /// Whether the user is hidden from WHO queries of unrelated users (mode `i`).
     pub invisible: bool,
-    /// `B`: a bot.
+    /// Whether the user is marked as a bot (mode `B`).
     pub bot: bool,
 }

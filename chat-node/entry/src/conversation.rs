@@ -7,14 +7,18 @@ use crate::{
     ids::{ChannelId, PersonId, Position, ShardId, UserId},
 };
 
-/// A conversation, as far as one shard has it. Of two people, the lower id is first.
+/// Identifies a conversation within a shard: a channel, or the direct messages between two participants.
+///
+/// In a pair of participants, the lower ID comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ConversationKey {
     Channel(ChannelId),
-    /// Direct messages from before feature level 5.
+    /// Direct messages between two users, stored before feature level 5.
     Direct(UserId, UserId),
+    /// Direct messages between two accounts or guests.
     Between(PersonId, PersonId),
-    /// Copies of such early messages, which this other shard has numbered.
+    /// Copies of direct messages from before feature level 5. The `ShardId` is the shard that stored the
+    /// originals and assigned their IDs.
     Copied(UserId, UserId, ShardId),
 }
 
@@ -27,7 +31,7 @@ impl ConversationKey {
         Self::Between(one.min(other), one.max(other))
     }
 
-    /// That of a new message, from feature level 5 on.
+    /// Returns the key of the conversation that a new message belongs to. Applies from feature level 5 on.
     pub fn of(sender: UserId, target: &Target, message: &Message) -> Self {
         match target {
             Target::Channel { channel, .. } => Self::Channel(*channel),
@@ -38,7 +42,7 @@ impl ConversationKey {
         }
     }
 
-    /// None for a channel.
+    /// Returns the two participants of a direct conversation, or `None` for a channel.
     pub fn people(self) -> Option<(PersonId, PersonId)> {
         match self {
             Self::Channel(_) => None,
@@ -49,13 +53,14 @@ impl ConversationKey {
         }
     }
 
-    /// The shard that has numbered the messages, if `shard` keeps them.
+    /// Returns the shard that assigned the IDs of the conversation's messages. `shard` is the shard that
+    /// stores the conversation.
     pub fn source(self, shard: ShardId) -> ShardId {
         if let Self::Copied(.., source) = self { source } else { shard }
     }
 }
 
-/// The properties of a message that decide whether it is still in history.
+/// The metadata needed to decide whether a message has expired or been deleted from history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
     pub at: Position,

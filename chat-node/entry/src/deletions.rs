@@ -1,37 +1,39 @@
-//! The parts of commands that control deletions with a grace period.
+//! Command parameters for deletions that are delayed by a grace period.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ChannelId, FeatureLevel};
 
-/// The lowest feature level at which deletions wait.
+/// Lowest feature level at which deletions are delayed by a grace period.
 pub const SINCE: FeatureLevel = FeatureLevel(5);
 
-/// The period of a shard before its first `SetGracePeriod`. Nodes of all versions must agree on it.
+/// A shard's deletion grace period until its first `SetGracePeriod` command. It must be the same in all
+/// versions.
 pub const INITIAL_GRACE_PERIOD_MS: u64 = 7 * 86_400_000;
 
-/// The object of a deletion.
+/// The data that a deletion removes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Subject {
-    /// An account that is locked or replaced, by its folded name.
+    /// A locked or replaced account, identified by its case-folded name.
     Account(String),
-    /// A channel that is no longer declared.
+    /// A channel that is no longer declared in the settings.
     Channel(ChannelId),
-    /// The messages beyond history limits that were lowered.
+    /// The messages that exceed the history limits after those limits were lowered.
     History,
 }
 
-/// An order to delete something that waits.
+/// A request to carry out a pending deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deletion {
     pub subject: Subject,
-    /// Start of the grace period. It identifies the deletion.
+    /// Start of the grace period in Unix milliseconds. It also identifies the pending deletion.
     pub since_ms: u64,
-    /// Whether an administrator has asked for it. If not, it is refused before its deadline.
+    /// Whether an administrator has confirmed the deletion. An unconfirmed deletion is rejected until the
+    /// grace period has expired.
     pub is_confirmed: bool,
 }
 
-/// The grace period of a shard. Only a higher revision replaces it.
+/// How long a shard delays deletions. The value is replaced only by one with a higher revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GracePeriod {
     pub revision: u64,

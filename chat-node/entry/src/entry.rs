@@ -1,4 +1,4 @@
-//! Entries and proposals, which the log carries, and their encoding.
+//! Log entries, the proposals in them, and their encoding.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,41 +7,45 @@ use crate::{
     ids::{Generation, Incarnation, Index, Lineage, Position, SessionId, UserId},
 };
 
-/// Proposals that were ordered together and share one place in the log.
+/// A log entry: a batch of proposals that were committed together at one index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     pub index: Index,
-    /// Unix time in milliseconds, stamped by whichever node or store orders the entry. Used only
-    /// for `server-time` and retention. It may go back; `apply` corrects that.
+    /// Unix time in milliseconds, set by the chat node or store that orders the entry.
+    ///
+    /// Used only for `server-time` and retention. It may decrease between entries, which `apply` corrects.
     pub time_ms: u64,
     pub proposals: Vec<Proposal>,
 }
 
-/// A request with its place in the stream of its node, ready for the log.
+/// A [`Request`] that has been assigned a sequence number and is ready to be appended to the log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Proposal {
     pub producer: Stamp,
-    /// The session that made the request; none for a node's own background jobs.
+    /// The session that made the request, or `None` for a chat node's background jobs.
     pub origin: Option<Origin>,
-    /// Directory position that the proposer had seen. A node delivers the result only after it has
-    /// reached this position itself.
+    /// Latest position of the directory shard that the proposer had seen. A chat node delivers the result
+    /// only after it has reached this position itself.
     pub directory_position: Position,
     pub command: Command,
 }
 
-/// A request to a shard from within this node. It gets its place in the node's stream where all
-/// requests of the node meet.
+/// A command that this chat node wants to append to a shard's log.
+///
+/// It becomes a [`Proposal`] when it is assigned a sequence number, at the point where all of the node's
+/// requests are merged.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Request {
-    /// None for the node's own background jobs, and for clients without a session.
+    /// The session that made the request. `None` for background jobs and for clients without a session.
     pub origin: Option<Origin>,
-    /// Directory position that the requester had seen.
+    /// Latest position of the directory shard that the requester had seen.
     pub directory_position: Position,
     pub command: Command,
 }
 
 impl Proposal {
-    /// The proposal that begins a lineage. It has no place in the stream of a node.
+    /// Creates the proposal that starts a new lineage (generation) of the log. It has incarnation 0 and
+    /// sequence number 0, because it is not part of any node's stream.
     pub fn begins_lineage(lineage: Lineage) -> Self {
         Self {
             producer: Stamp { incarnation: Incarnation(0), sequence: 0 },
@@ -52,10 +56,10 @@ impl Proposal {
     }
 }
 
-/// Most bytes of an entry, or of its encoded proposals, that does nothing but begin a lineage.
+/// Maximum encoded size of an entry, or batch of proposals, that contains only a `BeginLineage` command.
 pub const MAX_LINEAGE_BYTES: usize = 64;
 
-/// The lineage that these proposals begin.
+/// Returns the lineage of the first `BeginLineage` command in `proposals`, if there is one.
 pub fn lineage_begun(proposals: &[Proposal]) -> Option<Lineage> {
     proposals.iter().find_map(|proposal| match proposal.command {
         Command::Common(CommonCommand::BeginLineage(lineage)) => Some(lineage),
@@ -63,27 +67,27 @@ pub fn lineage_begun(proposals: &[Proposal]) -> Option<Lineage> {
     })
 }
 
-/// Place in the ordered stream of proposals from one node to one shard. Sequence numbers start at 1
-/// and have no gaps.
+/// Identifies a proposal within the ordered stream from one chat node to one shard. Sequence numbers start at
+/// 1 and have no gaps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
     pub incarnation: Incarnation,
     pub sequence: u64,
 }
 
-/// The session that made a request, and the number of the request.
+/// Identifies the user and session that made a request, and the request itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     pub user: UserId,
     pub session: SessionId,
     pub generation: Generation,
-    /// Chosen by the session's node to find the waiting command again. Nothing else reads it.
+    /// Request ID with which the session's chat node finds the pending command. Nothing else reads it.
     pub request: u32,
 }
 
-/// Version of the encoding, stored in its first byte.
+/// Format version of encoded entries, stored in their first byte.
 const VERSION: u8 = 2;
-/// Space for most messages, so that a buffer need not grow.
+/// Initial buffer capacity per proposal. Most messages fit, so the buffer rarely has to grow.
 const USUAL_PROPOSAL_BYTES: usize = 256;
 
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -121,8 +125,7 @@ impl Entry {
         }
     }
 
-    /// Encodes proposals that have no place in the log yet, for a log that adds its own index and
-    /// time to make them an entry.
+    /// Encodes a batch of proposals without an index or timestamp, for stores that assign those themselves.
     pub fn encode_proposals(proposals: &[Proposal]) -> Vec<u8> {
         let mut out = Vec::with_capacity(proposals.len() * USUAL_PROPOSAL_BYTES);
         out.push(VERSION);
@@ -130,7 +133,7 @@ impl Entry {
         out
     }
 
-    /// Decodes the entry that such a log made of [`Self::encode_proposals`].
+    /// Decodes the output of [`Self::encode_proposals`] into an entry with the given index and timestamp.
     pub fn decode_proposals(index: Index, time_ms: u64, bytes: &[u8]) -> Result<Self, DecodeError> {
         match bytes.split_first() {
             None => Err(DecodeError::Empty),

@@ -1,20 +1,24 @@
-//! Hints: the nodes that an append wakes. Every node applies every entry; a hint only decides when.
+//! Hints, which list the chat nodes to wake up after an append. Every node applies every entry; a hint only
+//! affects when.
 
 use crate::ids::{FeatureLevel, Incarnation};
 
-/// The nodes that should read an entry at once. It is not part of the entry, and may be lost or repeated.
+/// The chat nodes that should be woken up to read a new entry immediately.
+///
+/// A hint is not stored in the entry, and may be lost or duplicated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hint {
-    /// These nodes, in order, each once.
+    /// Wake up the listed chat nodes. The list is sorted and has no duplicates.
     Nodes(Vec<Incarnation>),
     All,
 }
 
 impl Hint {
-    /// From this level on every node sends hints, so that a node may wait for them.
+    /// Lowest feature level at which every chat node sends hints, so that readers can rely on them.
     pub const SINCE: FeatureLevel = FeatureLevel(5);
     pub const NOBODY: Self = Self::Nodes(Vec::new());
-    /// Each named node costs the store an operation; [`Self::All`] costs one.
+    /// Maximum number of listed nodes, above which a hint becomes [`Self::All`]. Each listed node costs one
+    /// store operation, whereas `All` costs one in total.
     const MAX_NODES: usize = 16;
 
     pub fn add(&mut self, node: Incarnation) {

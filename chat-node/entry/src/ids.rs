@@ -4,8 +4,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Highest index or position that is accepted from a file, another node or a client. No log gets this far, and
-/// counting on from here cannot overflow.
+/// Highest index or position that is accepted from a file, another chat node or a client.
+///
+/// No real log gets this far, and incrementing from this value cannot overflow in practice.
 pub const MAX_COUNTER: u64 = 1 << 62;
 
 macro_rules! number {
@@ -25,44 +26,47 @@ macro_rules! number {
 }
 
 number! {
-    /// Number of an entry in the log of its shard; the first is 1.
+    /// Index of an entry in its shard's log, starting at 1.
     Index
 }
 number! {
-    /// Number of an event in its shard: 1..n without gaps. 0 means "before the first event".
+    /// Sequence number of an event in its shard, starting at 1 and without gaps. 0 means "before the first
+    /// event".
     Position
 }
 number! {
-    /// A user, identified by the directory position of its opening. Never reused.
+    /// ID of a user: the position of the directory shard's event that created the user. IDs are never reused.
     UserId
 }
 number! {
-    /// A client's session with a user, identified by the directory position of its opening.
+    /// ID of a client's session: the position of the directory shard's event that opened the session.
     SessionId
 }
 number! {
-    /// An account, under whatever name. Accounts are numbered from 1, and no number is used again.
+    /// ID of an account, independent of its name. Numbers start at 1 and are never reused.
     AccountNumber
 }
 number! {
-    /// One incarnation of a node, identified by the directory position of its registration. 0 means
-    /// "not registered yet".
+    /// ID of one run of a chat node's process: the position of the directory shard's event that registered
+    /// it. 0 means "not registered yet".
     Incarnation
 }
 number! {
-    /// Identity of a node: a random number, stored in its data directory.
+    /// Persistent ID of a chat node: a random number that is stored in its data directory.
     MemberId
 }
 
 impl AccountNumber {
-    /// The lowest feature level at which accounts have numbers, and messages and rights belong to them.
+    /// Lowest feature level at which accounts have numbers, and at which messages and permissions belong to
+    /// accounts.
     pub const SINCE: FeatureLevel = FeatureLevel(5);
 }
 
-/// The owner of messages and rights.
+/// The owner of messages and permissions: an account, or a guest user without one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PersonId {
-    /// A user that was not signed in at the time, or any user below [`AccountNumber::SINCE`].
+    /// A user that was not signed in at the time. Below feature level [`AccountNumber::SINCE`], every user
+    /// counts as a guest.
     Guest(UserId),
     Account(AccountNumber),
 }
@@ -80,7 +84,8 @@ impl PersonId {
     }
 }
 
-/// A log with its state machine. 0 is the directory; 1..=S hold the channels.
+/// ID of a shard, which is one log and its state machine. Shard 0 is the directory shard, and the other
+/// shards store channels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ShardId(pub u16);
 
@@ -98,29 +103,34 @@ impl fmt::Display for ShardId {
     }
 }
 
-/// Identity of a channel: its shard and the position of its creation. A channel that ended and was
-/// joined again is a different one.
+/// ID of a channel: its shard and the position at which it was created. A channel that is removed and created
+/// again gets a new ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ChannelId {
     pub shard: ShardId,
     pub created: Position,
-    /// 0 for a channel that a JOIN created. One settings entry may declare several: 1, 2, 3 …
+    /// Distinguishes the channels that one settings entry creates, counting from 1. It is 0 for a channel
+    /// created by a JOIN.
     pub nth: u16,
 }
 
-/// One history of a shard's log. A store that was restored from a backup, or promoted with data
-/// loss, continues under another lineage.
+/// Generation number of a shard's log, which changes whenever entries may have been lost.
+///
+/// For example, a store continues under a new lineage after a restore from backup, or after a failover with
+/// data loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lineage(pub u32);
 
 impl Lineage {
-    /// The lineage that begins at this time: its number is the time in seconds. So it differs from
-    /// all earlier ones, even from those that the log has lost.
+    /// Returns a lineage whose number is the given Unix time in seconds.
+    ///
+    /// Using the time makes it differ from all earlier lineages, including any that the log has lost.
     pub fn beginning_at(now_ms: u64) -> Self {
         Self(u32::try_from(now_ms / 1000).unwrap_or(u32::MAX))
     }
 
-    /// The lineage that begins at this time after `self`. The clock may be behind.
+    /// Returns a new lineage based on the current time. The result is greater than `self` even if the clock
+    /// is behind.
     pub fn next(self, now_ms: u64) -> Self {
         #[cfg(feature = "mutations")]
         if crate::known_bugs::is_active(crate::known_bugs::Mutation::LineageFromClock) {
@@ -130,44 +140,48 @@ impl Lineage {
     }
 }
 
-/// Number of a session's attachment. The first is 1, and every resume raises it.
+/// Counts how often a session has been attached to a connection. It starts at 1, and every resume increments
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Generation(pub u32);
 
-/// Version of what the entries of a shard may contain. An entry raises it once every node supports
-/// the new level. Items that were added with a level name it; see
-/// [`ChannelFlag::since`](crate::command::ChannelFlag::since) and
-/// [`AccountNumber::SINCE`].
+/// Version number that determines which commands a shard's log may contain.
+///
+/// A log entry raises the level once every chat node supports the new level. Each feature declares the level
+/// that introduced it; see [`ChannelFlag::min_feature_level`](crate::command::ChannelFlag::min_feature_level)
+/// and [`AccountNumber::SINCE`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FeatureLevel(pub u16);
 
 impl FeatureLevel {
-    /// Supported by every version of this program. In force until the first raise.
+    /// The initial feature level of a shard, which every version supports.
     pub const FIRST: Self = Self(0);
     /// The highest level that this build supports.
     pub const SUPPORTED: Self = Self(5);
 }
 
-/// FNV-1a, 64 bit. Distributes names and ids over the shards, so it is part of the format: it
-/// decides where a channel is stored.
+/// Computes the 64-bit FNV-1a hash of `bytes`.
+///
+/// The hash decides which shard stores a channel or a user's messages, so it is part of the storage format.
 fn fnv1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
     })
 }
 
-/// The shard of a channel, by its folded name.
+/// Returns the shard that stores the channel with the given case-folded name.
 pub fn channel_shard(folded_name: &str, shards: u16) -> ShardId {
     spread(fnv1a(folded_name.as_bytes()), shards)
 }
 
-/// The shard that stores a user's direct messages.
+/// Returns the shard that stores a user's direct messages.
 pub fn home_shard(user: UserId, shards: u16) -> ShardId {
     spread(fnv1a(&user.0.to_le_bytes()), shards)
 }
 
-/// The finalizer of MurmurHash3, which makes every bit of the result depend on every bit of the
-/// hash. With FNV-1a alone, the first letters of a name determine the middle bits.
+/// Applies the MurmurHash3 finalizer, which makes every output bit depend on every input bit.
+///
+/// With FNV-1a alone, the first letters of a name determine the middle bits.
 fn mixed(hash: u64) -> u64 {
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
@@ -180,19 +194,20 @@ fn spread(hash: u64, shards: u16) -> ShardId {
     ShardId(1 + u16::try_from(slot).expect("a slot is below the number of shards"))
 }
 
-/// Status, in the current history, of a position that was numbered under some lineage.
+/// Whether a position from a given lineage (generation of the log) is still part of the current log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PositionStatus {
-    /// The position belongs to the current history.
+    /// The position is part of the current log.
     Current(Position),
-    /// The lineage continued after this position, the last that both histories share, but that part
-    /// was lost.
+    /// The position is in a part of its lineage that was lost. Contains the last position that the lineage
+    /// shares with the current log.
     Lost(Position),
-    /// The lineage was lost together with the entry that began it. It shared the current history up
-    /// to this position, after which the next known lineage began in its place.
+    /// The position's entire lineage was lost, including the entry that started it.
+    ///
+    /// Contains the last position shared with the current log, after which the next known lineage starts.
     Replaced(Position),
-    /// The lineage is newer than all that began here. Its beginning has not arrived yet, or was
-    /// lost.
+    /// The position's lineage is newer than any that this replica knows. The entry that started it has not
+    /// arrived yet, or was lost.
     Future,
 }
 

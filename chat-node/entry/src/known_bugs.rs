@@ -9,105 +9,108 @@ pub enum Mutation {
     AckBeforeFsync,
     /// The log acknowledges requests on receipt, and writes them with the next batch.
     AckAtAccept,
-    /// Recovery treats any unreadable record as the torn end of the log.
+    /// Recovery treats any unreadable record as a torn write at the end of the log, and truncates there.
     TailCutOnAnyError,
-    /// A restored shard does not know the ids of the messages that it has.
+    /// A shard restored from a snapshot forgets the message IDs that it needs to detect duplicates.
     DeduplicationNotInSnapshot,
-    /// A replay begins one event too late.
+    /// The replay for a resuming client starts one event too late.
     ResumeOffByOne,
-    /// Entries of channel shards do not wait for the directory, nor the directory for them.
+    /// Events of the channel shards and of the directory shard are delivered without waiting for each other.
     DeliveryBeforeDirectory,
     /// A query does not wait for the earlier commands of the same client.
     ReadWithoutBarrier,
-    /// A shard accepts proposals that were in flight when it forgot their user.
+    /// A shard accepts a user's in-flight proposals after it has removed that user.
     ForgottenRejoins,
-    /// The end of a resume window ends a session that was resumed meanwhile.
+    /// An expiring resume window closes a session that has been resumed in the meantime.
     StaleExpiry,
     /// The result of `apply` depends on the replica that applies the entry.
     NodeLocalSetting,
-    /// Whatever ends after a time ends when a clock has jumped.
+    /// A forward jump of the clock is trusted, so timeouts and retention periods expire early.
     JumpBelieved,
-    /// An append without an answer is retried after the ones that were queued behind it.
+    /// An append that got no response is retried after the appends that were queued behind it.
     RetryOvertakes,
-    /// A node does not notice that the store lost entries that it had acknowledged.
+    /// A chat node does not notice that the store has lost acknowledged entries.
     LossUnnoticed,
-    /// A client that saw what a store lost is not told about the loss.
+    /// A client is not notified when the store loses events that the client has already seen.
     LossUnreported,
     /// A worker that lags behind does not receive the entries that it missed.
     LaggingMissesEntries,
-    /// A node continues after the room has ended its incarnation.
+    /// A chat node keeps running after the other nodes have dropped it from the room.
     DroppedNodeContinues,
-    /// Appends name no lineage, and are sent before the node has compared the store with its own
-    /// state.
+    /// Appends carry no lineage (log generation), and are sent before the chat node has compared the store
+    /// with its own state.
     AppendWithoutLineage,
-    /// The next process of a store continues under the same lineage.
+    /// A restarted store keeps its lineage (log generation), although it may have lost entries.
     LineageReused,
-    /// A node waits for a hint without a timer.
+    /// A chat node waits for a wake-up hint without a fallback timer, so a lost hint stalls it.
     NoHintTimer,
-    /// A hint names the node of a user's first session only.
+    /// A wake-up hint lists only the chat node of a user's first session, and omits the nodes of its other
+    /// sessions.
     SecondSessionUnhinted,
-    /// A vote is given before it is on the disk.
+    /// A Raft vote is granted before it has been persisted.
     VoteForgotten,
-    /// A vote reaches the disk only after the entries that followed it.
+    /// A Raft vote is persisted after log entries that should follow it.
     VoteBehindEntries,
-    /// A node that lost its disk returns as the same member.
+    /// A chat node that lost its disk rejoins with its old member ID.
     MemberReused,
-    /// A node that receives a snapshot continues counting from the wrong entry.
+    /// A chat node that installs a snapshot resumes counting entries from the wrong index.
     SnapshotMiscounted,
-    /// A leader without a majority keeps the voters that it reaches from electing another one.
+    /// A leader without a quorum prevents the voters that it can reach from electing a new leader.
     LeaderBlocksElection,
-    /// Saving a snapshot neither waits for one that is being received, nor keeps its chunks.
+    /// Saving a snapshot neither waits for an incoming snapshot nor retains the incoming snapshot's chunks.
     SnapshotsOverlap,
-    /// A member votes without asking what it had acknowledged before it started.
+    /// A restarted member votes without first asking its peers which entries it had acknowledged.
     OldDiskVotes,
-    /// A member stays in the term of its disk, although the others have a later one.
+    /// A restarted member keeps the term stored on its disk, although its peers have a later term.
     OldDiskForgetsTerm,
-    /// A lineage is the time of its beginning, even if the one before is later.
+    /// A new lineage (log generation) is taken from the clock, even if that makes it lower than the previous
+    /// lineage.
     LineageFromClock,
     /// Shards raise their feature level before every node supports it.
     LevelTooEarly,
-    /// Connected clients are moved to other nodes while a crowd connects.
+    /// Connected clients are moved to other chat nodes during a surge of new connections.
     CrowdIsMoved,
-    /// A resume reads everything that was said, not what concerns its client.
+    /// A resume reads all events instead of only the events that are relevant to the client.
     ReplayReadsAll,
-    /// Sessions are resumed for clients that have hung up, in the order in which they came.
+    /// Resume requests are served in arrival order, even if their clients have already disconnected.
     GoneAreServed,
-    /// Everybody who returned is served in the same turn.
+    /// A worker serves all resuming clients in one event loop iteration, ignoring its time budget.
     TurnIsEndless,
-    /// Messages leave memory when their segment is written, before a durable snapshot lists it.
+    /// Messages are dropped from memory as soon as their segment is written, before a durable snapshot lists
+    /// the segment.
     TailDroppedEarly,
     /// A compaction loses the last message of each segment.
     CompactionLosesLast,
-    /// A chunk that cannot be read ends a page.
+    /// An unreadable chunk silently truncates a page of history instead of causing an error.
     ReadErrorEndsPage,
-    /// A node builds on its own last catalog, although another node has replaced chunks of it.
+    /// A chat node extends its own outdated catalog, although another node has replaced chunks listed in it.
     StaleCatalogSaved,
-    /// The time before which messages have expired falls when `maxAge` is raised.
+    /// Raising `maxAge` makes expired messages visible again.
     ExpiredReturn,
-    /// An erasure removes the marks of the earlier ones.
+    /// Erasing a user's messages discards the tombstones of earlier erasures.
     ErasureForgotten,
-    /// No segment is rewritten because of an erasure or its age.
+    /// Segments are never rewritten to remove erased or expired messages.
     ErasedTextStays,
-    /// A learner gets its vote before it has copied the shard's history.
+    /// A learner is promoted to voter before it has copied the shard's history.
     PromotionBeforeCopy,
-    /// A voter drops its history as soon as another member is to take its place.
+    /// A voter drops its history as soon as a replacement is chosen, before the replacement is promoted.
     ReleaseBeforePromotion,
-    /// A page ends where no voter answers.
+    /// A page of history is silently truncated when no voter responds, instead of causing an error.
     VoterErrorEndsPage,
 }
 
 thread_local! {
     static ACTIVE: Cell<Option<Mutation>> = const { Cell::new(None) };
-    static READ: Cell<u16> = const { Cell::new(0) };
+    static READ_COUNT: Cell<u16> = const { Cell::new(0) };
 }
 
-/// Activates a mutation, or none, on the current thread.
+/// Sets the bug to inject on the current thread. `None` disables injection.
 pub fn activate(mutation: Option<Mutation>) {
     ACTIVE.set(mutation);
-    READ.set(0);
+    READ_COUNT.set(0);
 }
 
-/// The mutation of the current thread.
+/// Returns the bug that is injected on the current thread, if any.
 pub fn active() -> Option<Mutation> {
     ACTIVE.get()
 }
@@ -116,8 +119,8 @@ pub fn is_active(mutation: Mutation) -> bool {
     ACTIVE.get() == Some(mutation)
 }
 
-/// A value that is not the same for every replica.
+/// Returns a value that changes with every call, to simulate a setting that differs between replicas.
 pub fn local_setting() -> u16 {
-    READ.set(READ.get().wrapping_add(1));
-    READ.get() % 7
+    READ_COUNT.set(READ_COUNT.get().wrapping_add(1));
+    READ_COUNT.get() % 7
 }

@@ -1,5 +1,4 @@
-//! The role of a node among the nodes of its room. The log finds it out, and the session layer acts
-//! on it.
+//! A chat node's role in its room. The log determines the role, and the session layer acts on it.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -7,14 +6,13 @@ use crate::ids::Incarnation;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// Whether this node runs the background jobs of the room.
+    /// Whether this chat node is the leader, which runs the room's background jobs.
     pub leads: bool,
-    /// Incarnations of the nodes that sent a heartbeat recently; `None` where the log belongs to
-    /// this node alone.
+    /// The chat nodes that sent a heartbeat recently, or `None` if this node is the log's only user.
     pub alive: Option<Arc<BTreeSet<Incarnation>>>,
 }
 
 impl Leadership {
-    /// The log belongs to this node alone.
+    /// The role of a chat node that has the log to itself, and is therefore always the leader.
     pub const SINGLE_NODE: Self = Self { leads: true, alive: None };
 }

@@ -1,11 +1,13 @@
 //! The contents of log entries, and their encoding.
 //!
-//! The logs, Raft and the stores depend on this crate instead of `chat-state`, so a change to a rule of the chat does
-//! not recompile them. They cannot treat commands as opaque bytes, because an encoded command has no length prefix. They
-//! do not interpret commands, though: `log_properties.rs` has all that a log may know about one.
+//! The logs, Raft and the stores depend on this crate instead of `chat-state`, so changing a chat rule does
+//! not recompile them. They cannot treat commands as opaque bytes, because an encoded command has no length
+//! prefix. They do not interpret commands, though: `log_properties.rs` defines everything that a log may know
+//! about a command.
 //!
 //! - Entries: `entry.rs`, `command.rs`, `log_properties.rs`.
-//! - Values in commands: `ids.rs`, `settings.rs`, `deletions.rs`, `conversation.rs`, `replay_budget.rs`, `shared_text.rs`.
+//! - Values in commands: `ids.rs`, `settings.rs`, `deletions.rs`, `conversation.rs`, `replay_budget.rs`,
+//!   `shared_text.rs`.
 //! - Exchanged with the log, but not stored in it: `hint.rs`, `leadership.rs`.
 
 pub mod command;

@@ -1,4 +1,4 @@
-//! The properties of a command that a log needs for its limits and for a full disk.
+//! The command properties that a log needs to enforce its size limits and to handle a full disk.
 
 use std::io;
 
@@ -8,11 +8,12 @@ use crate::{
     entry::Request,
 };
 
-/// Bytes that a request takes in addition to its text.
+/// Estimated size of a request in bytes, excluding its payload.
 const FRAME_BYTES: usize = 128;
 
 impl Command {
-    /// Whether the command may lead to less history. A full disk or store must accept it, or it stays full.
+    /// Returns whether the command may shrink the history. A full disk or store must accept these commands,
+    /// or it would stay full.
     pub fn makes_space(&self) -> bool {
         matches!(
             self,
@@ -22,7 +23,7 @@ impl Command {
         )
     }
 
-    /// Whether the command deletes messages from history.
+    /// Returns whether the command deletes messages from history.
     pub fn removes_history(&self) -> bool {
         matches!(
             self,
@@ -31,8 +32,10 @@ impl Command {
         )
     }
 
-    /// Whether the command must be committed even on a full disk. That is true of commands that end something or free
-    /// space, and of those without which a node cannot start. Their number is bounded by the things that can be ended.
+    /// Returns whether the command must be committed even if the disk is full.
+    ///
+    /// This applies to commands that close something, free space, or are needed to start a chat node. Their
+    /// number is bounded by the number of things that can be closed.
     pub fn is_essential(&self) -> bool {
         match self {
             _ if self.makes_space() => true,
@@ -56,15 +59,17 @@ impl Command {
         }
     }
 
-    /// Whether the command registers a node. It is the only one that a node may propose before it has an incarnation.
+    /// Returns whether this is `RegisterNode`, the only command that an unregistered chat node may propose.
     pub fn registers_node(&self) -> bool {
         matches!(self, Self::Directory(DirectoryCommand::RegisterNode { .. }))
     }
 }
 
 impl Request {
-    /// Returns the size in bytes with which the request counts against the limits of queues and entries. It is a cheap
-    /// estimate for messages, which are frequent, and exact for other commands, which are rare but may be large.
+    /// Returns the request's size in bytes, as counted against the size limits of queues and entries.
+    ///
+    /// Messages are frequent, so their size is a cheap estimate. Other commands are rare but may be large, so
+    /// they are measured exactly.
     pub fn weight(&self) -> usize {
         let body = match &self.command {
             Command::Channel(
@@ -78,7 +83,7 @@ impl Request {
     }
 }
 
-/// A writer that only counts its bytes.
+/// A writer that counts the bytes written to it and discards them.
 struct ByteCounter(usize);
 
 impl io::Write for ByteCounter {

@@ -1,17 +1,19 @@
-//! The size of the buffers from which resuming clients get the events that they missed.
+//! The capacity of the replay buffers, from which resuming clients get the events that they missed.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::FeatureLevel;
 
-/// The number of events that the channel shards of a room share, from feature level [`Self::SINCE`] on. The leader
-/// lowers it if its memory is small. All nodes have the same, since evictions are part of the state.
+/// Total number of events that a room's channel shards retain for replay to resuming clients.
+///
+/// The leader lowers the budget if it has little memory. All chat nodes use the same value, because evictions
+/// are part of the replicated state. Applies from feature level [`Self::SINCE`] on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplayBudget(pub u32);
 
 impl ReplayBudget {
     pub const SINCE: FeatureLevel = FeatureLevel(5);
-    /// That of a new room. Nodes of all versions must agree on it.
+    /// The replay budget of a new room. It must be the same in all versions.
     pub const FULL: Self = Self(131_072);
 }
 

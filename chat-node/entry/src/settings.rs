@@ -1,18 +1,20 @@
-//! Settings that `apply` reads. They arrive as entries, never from a node's own file.
+//! The settings that the state machines read. They always come from log entries, never from a chat node's
+//! configuration file.
 
 use serde::{Deserialize, Serialize};
 
-/// Settings of the chat service, the same in every shard. Only a higher revision replaces them.
+/// Chat settings, which are the same in every shard. They are replaced only by settings with a higher
+/// revision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     pub revision: u64,
     pub motd: String,
-    /// Channels that exist without members.
+    /// Channels that exist even when they have no members.
     pub channels: Vec<DeclaredChannel>,
     pub history_max_age_ms: u64,
-    /// Number of messages kept for each channel and for each pair of users.
+    /// Maximum number of messages retained per channel and per pair of users.
     pub history_max_messages: u32,
-    /// How long events are kept for clients that resume.
+    /// How long events are retained for resuming clients, in milliseconds.
     pub resume_window_ms: u64,
     pub limits: Limits,
     pub bounds: Bounds,
@@ -24,41 +26,45 @@ pub struct DeclaredChannel {
     pub topic: String,
 }
 
-/// Maximum lengths in bytes, and maximum counts. Each field names its ISUPPORT token.
+/// Limits that are advertised to clients in `RPL_ISUPPORT`. Lengths are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
-    /// NICKLEN
+    /// Maximum length of a nick in bytes (`NICKLEN`).
     pub nick_length: u16,
-    /// CHANLIMIT
+    /// Maximum number of channels that a user can be in (`CHANLIMIT`).
     pub channels_per_user: u16,
-    /// CHANNELLEN
+    /// Maximum length of a channel name in bytes (`CHANNELLEN`).
     pub channel_length: u16,
-    /// TOPICLEN
+    /// Maximum length of a topic in bytes (`TOPICLEN`).
     pub topic_length: u16,
-    /// KICKLEN
+    /// Maximum length of a kick reason in bytes (`KICKLEN`).
     pub kick_length: u16,
-    /// AWAYLEN
+    /// Maximum length of an away message in bytes (`AWAYLEN`).
     pub away_length: u16,
-    /// KEYLEN
+    /// Maximum length of a channel key in bytes (`KEYLEN`).
     pub key_length: u16,
-    /// MAXLIST
+    /// Maximum number of entries in a channel's ban and exception lists (`MAXLIST`).
     pub list_entries: u16,
 }
 
-/// Limits on data that accumulates without being used.
+/// Limits on data that accumulates over time: detached sessions and message history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bounds {
-    /// Detached sessions (without a connection) of one address; loopback is exempt. Over this
-    /// limit, a session ends with its connection.
+    /// Maximum number of detached (disconnected but resumable) sessions per IP address. Loopback addresses
+    /// are exempt.
+    ///
+    /// Above this limit, a session is closed as soon as it loses its connection.
     pub detached_per_address: u32,
-    /// Detached sessions of the whole room. The fewer slots are left, the fewer of them one address
-    /// may use.
+    /// Maximum number of detached (disconnected but resumable) sessions in the room. The share that one IP
+    /// address may use shrinks as the room approaches this limit.
     pub detached_sessions: u32,
-    /// Bytes of messages kept for each channel and for each pair of users, including the overhead
-    /// of each message. The oldest are removed first. Without effect from feature level 5 on.
+    /// Maximum bytes of history per channel and per pair of users, including per-message overhead.
+    ///
+    /// The oldest messages are removed first. Ignored from feature level 5 on.
     pub history_bytes: u64,
-    /// The same for all conversations of a shard. The oldest messages of the largest conversation
-    /// are removed first.
+    /// Maximum bytes of history for all conversations of a shard together.
+    ///
+    /// The oldest messages of the largest conversation are removed first.
     pub history_bytes_per_shard: u64,
 }
 
@@ -73,8 +79,10 @@ impl Default for Bounds {
     }
 }
 
-/// The settings of a state before its first settings entry, with revision 0. Nodes of all versions
-/// must agree on them, so they never change, even if the defaults in `contract::config` do.
+/// The settings of a shard before its first settings entry, with revision 0.
+///
+/// They must be the same in all versions, so they never change, even if the defaults in `contract::config`
+/// do.
 impl Default for Settings {
     fn default() -> Self {
         Self {

@@ -1,18 +1,21 @@
-//! Names that many messages and people repeat, without a copy for each.
+//! String interning for names that are repeated in many messages and user records.
 
 use std::{cell::RefCell, fmt, sync::Arc};
 
 use serde::{Deserialize, Deserializer, Serialize, de::Visitor};
 
+/// Base-2 logarithm of the number of slots in the interning cache.
 const SLOT_BITS: u32 = 10;
+/// Maximum length of an interned string. Longer strings get their own allocation.
 const MAX_BYTES: usize = 160;
 
 thread_local! {
-    /// The last text of each hash.
+    /// Direct-mapped cache that holds the most recently interned string for each hash slot.
     static RECENT: RefCell<Vec<Option<Arc<str>>>> = RefCell::new(vec![None; 1 << SLOT_BITS]);
 }
 
-/// Encoded like any text.
+/// A string that shares its allocation with recently created equal strings. It is serialized as a plain
+/// string.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(transparent)]
 pub struct SharedText(pub Arc<str>);
@@ -31,7 +34,7 @@ impl SharedText {
     }
 }
 
-/// For `#[serde(deserialize_with)]`.
+/// Deserializes an interned `Arc<str>`. Intended for `#[serde(deserialize_with)]`.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
     SharedText::deserialize(deserializer).map(|text| text.0)
 }

@@ -1,4 +1,4 @@
-//! What commands tell a channel shard about accounts, which only the directory has.
+//! Account data that commands pass to channel shards, because only the directory shard stores accounts.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -16,38 +16,43 @@ pub struct NamedAccount {
     pub name: Arc<str>,
 }
 
-/// The account of somebody who wants to join a channel.
+/// The account of a user who is joining a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entrant {
     pub account: AccountNumber,
-    /// The rank that the channel's registration or the configuration gives it.
+    /// The rank that the channel's registration or the configuration grants to the account, if any.
     pub rank: Option<MemberPrefix>,
-    /// Exceptions that name it and were made in this period are those of another owner of its name.
+    /// The period in which the account's name belonged to a different account, if any.
+    ///
+    /// Channel exceptions that were set for the name during this period do not apply to this account.
     pub inherited: Option<Period>,
 }
 
-/// Somebody who is invited to a channel.
+/// A user who is being invited to a channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invitee {
-    /// `nick!user@host`.
+    /// The invited user's `nick!user@host`.
     pub prefix: Arc<str>,
     pub account: Option<NamedAccount>,
 }
 
-/// A deleted account, of which the channel shards have yet to learn.
+/// A deleted account whose deletion the channel shards have not processed yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedAccount {
-    /// Folded.
+    /// The account's case-folded name.
     pub name: String,
-    /// Exceptions with this name that were made in this period are its own.
+    /// The period in which the account owned its name. Channel exceptions that were set for the name during
+    /// this period belong to this account.
     pub had_name: Period,
-    /// The nicks of its users at the end.
+    /// The nicks that the account's users had when it was deleted.
     pub nicks: Vec<String>,
-    /// Present if its messages are to be erased: its users, whose messages may not name the account.
+    /// The account's users if its messages must be erased, or `None` if the messages are kept.
+    ///
+    /// The user IDs are needed because some messages do not record their author's account.
     pub erased: Option<BTreeSet<UserId>>,
 }
 
-/// Unix milliseconds, both included.
+/// A time range in Unix milliseconds, inclusive at both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Period {
     pub from_ms: u64,
@@ -61,7 +66,7 @@ impl Period {
         (self.from_ms..=self.until_ms).contains(&time_ms)
     }
 
-    /// The shortest period that contains both.
+    /// Returns the shortest period that contains both `self` and `other`.
     pub fn with(self, other: Self) -> Self {
         Self { from_ms: self.from_ms.min(other.from_ms), until_ms: self.until_ms.max(other.until_ms) }
     }

@@ -16,7 +16,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ChannelCommand {
     Join {
-        /// As the client typed it.
+        /// The channel name as the client typed it.
         name: String,
         key: Option<String>,
         prefix: Arc<str>,
@@ -54,16 +54,19 @@ pub enum ChannelCommand {
         target_nick: String,
         prefix: Arc<str>,
     },
-    /// Removes a user that the directory marked as closing at position `closing`. The shard accepts
-    /// nothing from this user any more.
+    /// Removes a closing user from the shard, which then rejects all further proposals from that user.
+    ///
+    /// `closing` is the position at which the directory shard marked the user as closing.
     Forget {
         user: UserId,
         closing: Position,
         prefix: Arc<str>,
         reason: String,
     },
-    /// Adds a copy of a direct message without an attribution to its sender's own history. `source`, `lineage` and
-    /// `position` are its msgid: they say where it was first stored.
+    /// Copies a direct message into its sender's own history. Used only for messages without an
+    /// `Attribution`.
+    ///
+    /// `source`, `lineage` and `position` form the msgid of the original message.
     Copy {
         source: ShardId,
         lineage: Lineage,
@@ -73,107 +76,116 @@ pub enum ChannelCommand {
         time_ms: u64,
         message: Arc<Message>,
     },
-    /// A command of a server operator, who may do in every channel what its operators may.
+    /// Runs the wrapped command as a server operator, who has channel operator privileges in every channel.
     AsServerOperator(#[serde(deserialize_with = "nested::deserialize")] Box<ChannelCommand>),
-    /// Gives a member a rank on behalf of the room. Its node found that the member has a right to
-    /// it: the settings name its account, or it had the rank before its connection was lost.
+    /// Grants a rank to a channel member on behalf of the server.
+    ///
+    /// The proposing chat node has checked that the member is entitled to the rank. Either the settings list
+    /// the member's account, or the member had the rank before losing its connection.
     Grant {
         channel: ChannelId,
         user: UserId,
         nick: String,
         rank: MemberPrefix,
-        /// The server's name.
+        /// Name of the server, shown as the source of the mode change.
         by: Arc<str>,
     },
-    /// Turns on modes of a declared channel on behalf of the room, and sets its key and its limit on
-    /// messages if there are any.
+    /// Applies the configured modes to a channel that is declared in the settings. Also sets the key and the
+    /// flood limit, if they are given.
     SetModes {
         channel: ChannelId,
         flags: Vec<ChannelFlag>,
         key: Option<String>,
         flood: Option<FloodLimit>,
-        /// The server's name.
+        /// Name of the server, shown as the source of the mode change.
         by: Arc<str>,
     },
-    /// Registers a channel for the account of the origin's user, who is its operator.
+    /// Registers a channel with the requesting user's account as its founder. The user must be an operator of
+    /// the channel.
     Register {
         channel: ChannelId,
         founder: AccountId,
     },
-    /// Gives an account a right to a rank in a registered channel, or takes it away. Only the founder
-    /// may.
+    /// Sets the rank that an account is entitled to in a registered channel, or revokes it if `rank` is
+    /// `None`. Only the founder may do this.
     SetAccess {
         channel: ChannelId,
         by: AccountId,
         account: AccountId,
         rank: Option<MemberPrefix>,
     },
-    /// Ends the registration of a channel. Only the founder may.
+    /// Removes a channel's registration. Only the founder may do this.
     Unregister {
         channel: ChannelId,
         by: AccountId,
     },
-    /// Ends the registration of a channel whose founder's account is gone.
+    /// Removes the registration of a channel whose founder's account has been deleted.
     Abandon {
         channel: ChannelId,
     },
-    /// Like `Forget`, for somebody with an account: the direct conversations stay, for the next user of
-    /// the account.
+    /// Removes a closing, signed-in user from the shard. Unlike `ForgetUser`, this retains the user's direct
+    /// conversations for the account's next user.
     ForgetSignedIn {
         user: UserId,
         closing: Position,
         prefix: Arc<str>,
         reason: String,
     },
-    /// Removes the messages of these users from history.
+    /// Removes all messages of the given users from history.
     Erase {
         users: BTreeSet<UserId>,
     },
-    /// A `Join` by somebody of whom more is known. Bans of that apply, too.
+    /// Wraps a `Join` with the user's real address and account name, so that bans on those apply too.
     JoinAs {
         identity: Identity,
         #[serde(deserialize_with = "nested::deserialize")]
         join: Box<ChannelCommand>,
     },
-    /// Makes a member an operator for as long as its account of the identity provider has a right to that, or takes
-    /// that rank back.
+    /// Grants or revokes channel operator status that is based on the identity provider's claims.
+    ///
+    /// The member keeps the status only while its account is entitled to it.
     LendRank {
         channel: ChannelId,
         user: UserId,
         nick: String,
         set: bool,
-        /// The server's name.
+        /// Name of the server, shown as the source of the mode change.
         by: Arc<str>,
     },
-    /// Removes the messages up to a position that lowered history limits will remove anyway. Refused after
-    /// `until_ms`: it has waited for space then, and is no longer needed.
+    /// Frees space by removing messages early that lowered history limits would remove anyway.
+    ///
+    /// Only messages up to position `through` are removed. The command is rejected after `until_ms`, because
+    /// by then it has waited for free space and is no longer needed.
     ShedHistory {
         through: Position,
         until_ms: u64,
     },
-    /// A `JoinAs` by an account.
+    /// Wraps a `JoinWithIdentity` with the account of the joining user.
     JoinAsAccount {
         entrant: Entrant,
         #[serde(deserialize_with = "nested::deserialize")]
         join: Box<ChannelCommand>,
     },
-    /// An `Invite` of somebody of whom more is known.
+    /// Wraps an `Invite` with the invited user's `nick!user@host` and account.
     InviteAs {
         invitee: Invitee,
         #[serde(deserialize_with = "nested::deserialize")]
         invite: Box<ChannelCommand>,
     },
-    /// A member has signed in since it joined. Precedes the commands whose effect depends on that.
+    /// Tells the shard the account of a user who signed in after joining a channel. It is proposed before any
+    /// command that depends on the account.
     Introduce {
         user: UserId,
         account: AccountNumber,
     },
-    /// Like `Kick`, for an account that is not in the channel: it ends its invitation and its passes.
+    /// Kicks an account that is not currently in the channel. This revokes its invitation and its right to
+    /// rejoin despite `+i` or `+k`.
     Dismiss {
         channel: ChannelId,
         account: AccountNumber,
     },
-    /// Like `ForgetSignedIn`: the user's channels, and what it wrote before it signed in, stay with this account.
+    /// Removes a closing user from the shard, like `ForgetSignedInUser`. The account keeps the user's
+    /// channels, and the messages that the user sent before signing in.
     ForgetAs {
         account: AccountNumber,
         user: UserId,
@@ -181,18 +193,21 @@ pub enum ChannelCommand {
         prefix: Arc<str>,
         reason: String,
     },
-    /// Ends the rights of a deleted account, and erases its messages if its owner has asked for that.
+    /// Revokes the permissions of a deleted account, and erases its messages if its owner requested that.
     EndAccount {
         account: AccountNumber,
         ended: EndedAccount,
     },
-    /// Like `Part`, by an account that is not in the channel: it leaves the account's list.
+    /// Removes a channel from an account's channel list. This is the equivalent of `Part` for an account that
+    /// is not currently in the channel.
     Unlist {
         account: AccountNumber,
         name: String,
     },
-    /// Deletes a message, and sends `message` to tell of that. The state has no messages, so the node has read the
-    /// original, and found whether the origin's person wrote it.
+    /// Deletes the message `original`, and sends `message` to announce the deletion.
+    ///
+    /// The state machine cannot read messages. The proposing chat node therefore looks up the original, and
+    /// sets `is_own` if the requester wrote it.
     Redact {
         original: Box<(ConversationKey, Stamp)>,
         is_own: bool,
@@ -202,7 +217,8 @@ pub enum ChannelCommand {
 }
 
 impl ChannelCommand {
-    /// Whether the command needs feature level [`AccountNumber::SINCE`].
+    /// Returns whether the command refers to account numbers, and therefore requires feature level
+    /// [`AccountNumber::SINCE`].
     pub(super) fn names_accounts(&self) -> bool {
         match self {
             Self::Message { message, .. } => message.attribution.is_some(),
@@ -220,7 +236,8 @@ impl ChannelCommand {
     }
 }
 
-/// An account, and not a later one with the same name, as registered channels know it.
+/// Identifies an account in a channel's registration. The registration time distinguishes it from later
+/// accounts with the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountId {
     pub name: Arc<str>,
@@ -232,7 +249,8 @@ pub struct AccountId {
 pub enum Target {
     Channel {
         channel: ChannelId,
-        /// Only members with this rank or a higher one receive the message (STATUSMSG).
+        /// Minimum rank that a member needs to receive the message (STATUSMSG). `None` sends it to all
+        /// members.
         at_least: Option<MemberPrefix>,
     },
     User {

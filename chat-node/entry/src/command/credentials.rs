@@ -1,4 +1,4 @@
-//! Credentials of people, and how a node has verified them.
+//! User credentials, and records of how a chat node verified them.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -9,8 +9,8 @@ use crate::{
     ids::Position,
 };
 
-/// The stored form of a password: the keys of SCRAM-SHA-256 (RFC 5802). They verify a password
-/// and do not reveal it.
+/// The stored form of a password: its SCRAM-SHA-256 keys (RFC 5802). The keys can verify a password but do
+/// not reveal it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PasswordKeys {
     pub salt: [u8; 16],
@@ -25,49 +25,50 @@ impl std::fmt::Debug for PasswordKeys {
     }
 }
 
-/// Credentials that sign in to an account.
+/// The credentials with which a user can sign in to an account.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credentials {
     pub password: Option<PasswordKeys>,
     pub certificates: BTreeSet<Fingerprint>,
 }
 
-/// Somebody whom a node has identified.
+/// A successful authentication: the account name, and how the chat node verified the client.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SignedIn {
     pub account: String,
     pub proof: Proof,
 }
 
-/// How a node has identified somebody.
+/// The method by which a chat node authenticated a client.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Proof {
-    /// By the account's password, or by a certificate of the account. The password was set at this
-    /// directory position.
+    /// Authenticated with the account's password or one of its certificates. Contains the directory shard
+    /// position at which the password was set.
     PasswordSetAt(Position),
-    /// By the identity provider. If the identity has no account yet, it gets the one of the given
-    /// name.
+    /// Authenticated by the identity provider. If the identity has no account yet, it gets the account named
+    /// in `SignedIn`.
     Identity(IdentityHash),
-    /// By the token that a device got when it signed in in one of the other ways.
+    /// Authenticated with a device token, which was issued after an earlier sign-in by another method.
     Device(TokenHash),
-    /// Like `Identity`, with what the provider says about the person.
+    /// Authenticated by the identity provider. Unlike `Identity`, this includes the provider's claims about
+    /// the user.
     Attested(Box<AttestedPerson>),
 }
 
-/// SHA-256 of an issuer and of the subject by which it knows somebody (OpenID Connect).
+/// SHA-256 hash of an OpenID Connect issuer and subject, which together identify a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct IdentityHash(pub [u8; 32]);
 
-/// Address and account of a user, for the lists of channels.
+/// A user's real IP address and account name, for matching against a channel's ban and exception lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The address, if others see another host.
+    /// The user's real IP address if it is hidden from other users, otherwise `None`.
     pub address: Option<Arc<str>>,
-    /// The account in which the user is signed in.
+    /// Name of the account that the user is signed in to, if any.
     pub account: Option<Arc<str>>,
 }
 
-/// SHA-256 of a TLS certificate.
+/// SHA-256 fingerprint of a TLS certificate.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Fingerprint(pub [u8; 32]);
 
@@ -77,7 +78,7 @@ impl std::fmt::Debug for Fingerprint {
     }
 }
 
-/// Key from which the hosts are made that others see instead of addresses.
+/// Secret key for deriving the hidden hosts (cloaks) that other users see instead of IP addresses.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostKey(pub [u8; 32]);
 

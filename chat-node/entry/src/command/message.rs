@@ -1,4 +1,4 @@
-//! The content of a message, and the accounts that it belongs to.
+//! The content of a message, and the accounts of its sender and recipient.
 
 use std::sync::Arc;
 
@@ -11,73 +11,81 @@ use crate::{
     shared_text::SharedText,
 };
 
-/// Maximum size of a reaction that is stored, as it is sent.
+/// Maximum size of a stored reaction in bytes, measured as it is sent on the wire.
 pub const MAX_REACTION_BYTES: usize = 128;
 
-/// Content of a message. Nothing but `text` changes between the proposal and the event.
+/// The content of a chat message. Only `text` can differ between the proposal and the resulting event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     pub kind: MessageKind,
-    /// `nick!user@host` of the sender at the time of sending, for history and for matching masks.
+    /// The sender's `nick!user@host` at the time of sending. Used in history and for matching masks.
     pub prefix: Arc<str>,
-    /// Nick of the recipient at the time of sending, for direct messages; otherwise empty.
+    /// The recipient's nick at the time of sending. Empty unless this is a direct message.
     pub to_nick: String,
-    /// Empty for TAGMSG; the reason of a REDACT. A proposal has the text as the client sent it; an event has it truncated
-    /// so that the line fits for every receiver, unless it is [multiline](chat_protocol::multiline).
+    /// The message text. It is empty for a TAGMSG, and contains the reason for a REDACT.
+    ///
+    /// A proposal contains the text as the client sent it. In an event, the text is truncated so that the
+    /// line fits for every recipient, unless it is [multiline](chat_protocol::multiline).
     pub text: String,
-    /// Client-only tags as sent: escaped and joined by `;`, for example
-    /// `+typing=active;+draft/reply=…`. A REDACT has the node's description of the deleted message here.
+    /// Client-only tags in wire format, for example `+typing=active;+draft/reply=…`.
+    ///
+    /// For a REDACT, this contains the chat node's description of the deleted message instead.
     pub tags: String,
-    /// Value of the tag `chatroom.dev/id`.
+    /// Value of the `chatroom.dev/id` tag, which the client sets so that retries can be deduplicated.
     pub id: Option<u64>,
-    /// None below feature level [`AccountNumber::SINCE`].
+    /// The accounts of the sender and recipient. `None` below feature level [`AccountNumber::SINCE`].
     pub attribution: Option<Attribution>,
 }
 
-/// Sender and recipient as they were at the time of sending. Without an account, they are guests.
+/// The accounts of a message's sender and recipient at the time of sending. A missing account means a guest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attribution {
     pub author: Option<NamedAccount>,
     pub is_bot: bool,
     pub recipient: Option<AccountNumber>,
-    /// Time of a recent message of the same conversation in another shard, which this one follows; else 0.
+    /// Timestamp of a recent message of the same conversation in another shard, or 0 if there is none. This
+    /// message gets a later timestamp, which keeps the conversation in order.
     pub follows_ms: u64,
 }
 
 impl Message {
-    /// The lowest feature level with multiline messages, stored reactions and redactions. They have an attribution.
+    /// Lowest feature level that supports multiline messages, stored reactions and redactions. These messages
+    /// always have an [`Attribution`].
     pub const RICH_SINCE: FeatureLevel = FeatureLevel(5);
 
-    /// Whether this is a CTCP message: a request to the receivers' programs, or the reply of one.
-    /// `/me` does not count, although it has the same syntax.
+    /// Returns whether this is a CTCP request or reply. `ACTION` (`/me`) does not count, although it has the
+    /// same syntax.
     pub fn is_ctcp(&self) -> bool {
-        let is_another = |rest: &str| rest.split([' ', '\x01']).next() != Some("ACTION");
-        // Any further line may be a message of its own for a client.
-        let has_later = || {
+        let is_not_action = |rest: &str| rest.split([' ', '\x01']).next() != Some("ACTION");
+        // A client may treat each line of a multiline message as a separate message.
+        let has_inner_delimiter = || {
             let inner = self.text.strip_prefix('\x01').unwrap_or(&self.text);
             inner.trim_end_matches(['\x01', '\r']).contains('\x01')
         };
-        self.text.strip_prefix('\x01').is_some_and(is_another) || (self.is_multiline() && has_later())
+        self.text.strip_prefix('\x01').is_some_and(is_not_action)
+            || (self.is_multiline() && has_inner_delimiter())
     }
 
     pub fn is_multiline(&self) -> bool {
         self.attribution.is_some() && is_multiline(&self.text)
     }
 
-    /// Whether the message still matters after it was delivered. Of TAGMSG, only reactions do.
+    /// Returns whether the message is worth storing after delivery. A TAGMSG qualifies only if it is a
+    /// reaction.
     pub fn is_lasting(&self) -> bool {
         self.kind != MessageKind::Tagmsg
             || (self.attribution.is_some()
                 && reaction_bytes(&self.tags).is_some_and(|bytes| bytes <= MAX_REACTION_BYTES))
     }
 
-    /// The account in which the sender was signed in, if the message says.
+    /// Returns the account that the sender was signed in to, if the message records one.
     pub fn author(&self) -> Option<&NamedAccount> {
         self.attribution.as_ref()?.author.as_ref()
     }
 }
 
-/// The size of the reaction that these client tags add to a message or take back, if they do.
+/// Returns the size in bytes of the reaction that `tags` add or remove, or `None` if they contain no
+/// reaction.
 pub fn reaction_bytes(tags: &str) -> Option<usize> {
     let values = |keys: [&'static str; 2]| {
         let tags = Tags::from_raw(tags).iter().filter(move |tag| keys.contains(&tag.key));
@@ -91,19 +99,22 @@ pub enum MessageKind {
     Privmsg,
     Notice,
     Tagmsg,
-    /// Says that an earlier message was deleted. Only [`ChannelCommand::Redact`](super::ChannelCommand::Redact) has one.
+    /// Announces that an earlier message was deleted. Used only in
+    /// [`ChannelCommand::Redact`](super::ChannelCommand::Redact).
     Redact,
 }
 
 impl MessageKind {
-    /// Whether a person has written it, and reads it.
+    /// Returns whether the message contains text for users to read, which is true for PRIVMSG and NOTICE.
     pub fn is_text(self) -> bool {
         matches!(self, Self::Privmsg | Self::Notice)
     }
 }
 
-/// The end of an encoded message. The first version had only the optional id, whose bytes are those of the first two
-/// variants.
+/// The last field of an encoded message.
+///
+/// The first format ended with an `Option<u64>` ID. The first two variants have the same encoding, so old
+/// messages still decode.
 #[derive(Serialize, Deserialize)]
 enum Trailer<A> {
     Empty,

@@ -1,4 +1,4 @@
-//! Ranks of members, and changes of a channel's modes.
+//! Channel member ranks and channel mode changes.
 
 use std::cmp::Ordering;
 
@@ -6,26 +6,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{FeatureLevel, UserId};
 
-/// Rank of a member. The order is by power, and not that of the variants.
+/// The rank of a channel member. Ranks compare by privilege, not by the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MemberPrefix {
-    /// `+v`
+    /// Voiced member: mode `v`, prefix `+`.
     Voice,
-    /// `@o`
+    /// Channel operator: mode `o`, prefix `@`.
     Operator,
-    /// `%h`
+    /// Half-operator: mode `h`, prefix `%`.
     HalfOperator,
-    /// `&a`
+    /// Channel administrator: mode `a`, prefix `&`.
     Admin,
-    /// `~q`
+    /// Channel founder: mode `q`, prefix `~`.
     Founder,
 }
 
 impl MemberPrefix {
-    /// Highest first.
+    /// All ranks, from highest to lowest.
     pub const ALL: [Self; 5] = [Self::Founder, Self::Admin, Self::Operator, Self::HalfOperator, Self::Voice];
 
-    /// The lowest feature level at which the log and the state may contain the rank.
+    /// Returns the lowest feature level that supports this rank.
     pub fn since(self) -> FeatureLevel {
         match self {
             Self::Voice | Self::Operator => FeatureLevel::FIRST,
@@ -33,7 +33,7 @@ impl MemberPrefix {
         }
     }
 
-    /// The lowest rank that may give this one to others, and take it away.
+    /// Returns the lowest rank that may grant or revoke this rank.
     pub fn given_by(self) -> Self {
         match self {
             Self::Voice => Self::HalfOperator,
@@ -42,17 +42,17 @@ impl MemberPrefix {
         }
     }
 
-    /// Whether somebody of this rank may remove a member of the other rank, and take away its rank.
+    /// Returns whether a member with this rank may kick or demote a member with rank `other`.
     pub fn can_remove(self, other: Option<Self>) -> bool {
-        let is_equal_enough = |other| if self == Self::HalfOperator { self > other } else { self >= other };
-        self >= Self::HalfOperator && other.is_none_or(is_equal_enough)
+        let is_high_enough = |other| if self == Self::HalfOperator { self > other } else { self >= other };
+        self >= Self::HalfOperator && other.is_none_or(is_high_enough)
     }
 }
 
 impl Ord for MemberPrefix {
     fn cmp(&self, other: &Self) -> Ordering {
-        let place = |rank| Self::ALL.iter().position(|each| *each == rank);
-        place(*other).cmp(&place(*self))
+        let index_of = |rank| Self::ALL.iter().position(|each| *each == rank);
+        index_of(*other).cmp(&index_of(*self))
     }
 }
 
@@ -69,11 +69,11 @@ pub enum ModeChange {
         flag: ChannelFlag,
         set: bool,
     },
-    /// `k`
+    /// Sets the channel key (mode `k`), or removes it if `key` is `None`.
     Key {
         key: Option<String>,
     },
-    /// `l`
+    /// Sets the member limit (mode `l`), or removes it if `limit` is `None`.
     Limit {
         limit: Option<u32>,
     },
@@ -88,13 +88,13 @@ pub enum ModeChange {
         nick: String,
         set: bool,
     },
-    /// `f`
+    /// Sets the flood limit (mode `f`), or removes it if `limit` is `None`.
     Flood {
         limit: Option<FloodLimit>,
     },
 }
 
-/// How fast members without a rank may write.
+/// Rate limit for channel members without a rank: at most `messages` messages in `seconds` seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FloodLimit {
     pub messages: u16,
@@ -102,7 +102,7 @@ pub struct FloodLimit {
 }
 
 impl FloodLimit {
-    /// The lowest feature level at which the log and the state may contain it.
+    /// Lowest feature level that supports flood limits.
     pub const SINCE: FeatureLevel = FeatureLevel(3);
 }
 
@@ -114,26 +114,26 @@ impl std::fmt::Display for FloodLimit {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ChannelFlag {
-    /// `i`
+    /// Mode `i`: users need an invitation to join.
     InviteOnly,
-    /// `m`
+    /// Mode `m`: only members with a rank can send messages.
     Moderated,
-    /// `n`
+    /// Mode `n`: only members can send messages.
     NoExternal,
-    /// `s`
+    /// Mode `s`: the channel is hidden from non-members.
     Secret,
-    /// `t`
+    /// Mode `t`: only channel operators and half-operators can change the topic.
     OpTopic,
-    /// `C`
+    /// Mode `C`: CTCP messages other than `ACTION` are blocked.
     NoCtcp,
-    /// `R`
+    /// Mode `R`: users must be signed in to an account to join.
     AccountsOnly,
-    /// `M`
+    /// Mode `M`: users must be signed in to an account to send messages.
     OnlyAccountsSpeak,
 }
 
 impl ChannelFlag {
-    /// The lowest feature level at which the log may contain this flag.
+    /// Returns the lowest feature level that supports this flag.
     pub const fn since(self) -> FeatureLevel {
         match self {
             Self::InviteOnly | Self::Moderated | Self::NoExternal | Self::Secret | Self::OpTopic => {
@@ -148,10 +148,10 @@ impl ChannelFlag {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ListKind {
-    /// `b`
+    /// The ban list (mode `b`).
     Ban,
-    /// `e`
+    /// The list of ban exceptions (mode `e`).
     Exception,
-    /// `I`
+    /// The list of invite exceptions (mode `I`).
     Invitation,
 }

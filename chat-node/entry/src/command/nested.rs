@@ -1,4 +1,5 @@
-//! Limits how deeply commands contain each other. Each level takes one byte of an entry, but kilobytes of the stack.
+//! Limits the nesting depth of commands during decoding. Each level takes only one byte in an entry, but
+//! kilobytes of stack.
 
 use std::cell::Cell;
 
@@ -6,11 +7,15 @@ use serde::{Deserialize, Deserializer, de::Error};
 
 use super::ChannelCommand;
 
-/// Nodes write at most three levels: a `Join` in a `JoinAs` in a `JoinAsAccount` in an `AsServerOperator`.
+/// Maximum nesting depth of decoded commands.
+///
+/// Chat nodes write at most three levels: a `Join` in a `JoinWithIdentity` in a `JoinAsAccount` in an
+/// `AsServerOperator`.
 const MAX_DEPTH: u8 = 8;
 
 thread_local! {
-    /// Derived decoders cannot pass an argument to those of their fields.
+    /// Current nesting depth. It is thread-local because derived `Deserialize` implementations cannot pass
+    /// arguments to their fields.
     static DEPTH: Cell<u8> = const { Cell::new(0) };
 }
 

@@ -1,4 +1,4 @@
-//! A person's choices of whom and what to hear of.
+//! User preferences for blocking senders and muting conversations.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,25 +6,25 @@ use crate::ids::{FeatureLevel, UserId};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Preference {
-    /// The user mode `R`: guests may not write to the person.
+    /// Blocks direct messages from guests (user mode `R`).
     AccountsOnly,
-    /// This guest may nevertheless.
+    /// Allows direct messages from the given guest, despite `AccountsOnly`.
     Accept(UserId),
-    /// Nobody may whom this folded mask names.
+    /// Blocks direct messages from users that match the given case-folded mask.
     Silence(String),
-    /// The person's clients do not call attention to the conversation with this folded name.
+    /// Turns off client notifications for the conversation with the given case-folded name.
     Mute(String),
 }
 
 impl Preference {
-    /// The lowest feature level at which the log and the state may contain one.
+    /// Lowest feature level that supports preferences.
     pub const SINCE: FeatureLevel = FeatureLevel(5);
 
     pub const MAX_ACCEPTED: usize = 100;
     pub const MAX_SILENCED: usize = 100;
     pub const MAX_MUTED: usize = 200;
 
-    /// Maximum number of this kind that a person has.
+    /// Returns the maximum number of preferences of this kind per account or guest.
     pub fn most(&self) -> usize {
         match self {
             Self::AccountsOnly => 1,

@@ -1,4 +1,4 @@
-//! Commands and proofs about the people of an identity provider.
+//! Commands and claims for users who sign in through an identity provider.
 
 use std::collections::BTreeSet;
 
@@ -9,50 +9,56 @@ use crate::{
     ids::{FeatureLevel, UserId},
 };
 
-/// SHA-256 of a statement about a person, such as "is in the group staff". Rules demand facts.
+/// SHA-256 hash of a claim about a user, such as "is in the group staff". Sign-in rules list the facts that
+/// they require.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Fact(pub [u8; 32]);
 
-/// The facts that one token of the identity provider states.
+/// The hashed claims (facts) from one token of the identity provider.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attestation {
     pub facts: BTreeSet<Fact>,
-    /// When the token was issued, as Unix time. An older token does not bring back what a newer one lacks.
+    /// Time at which the token was issued, in Unix seconds. It prevents an older token from restoring facts
+    /// that a newer token no longer has.
     pub issued_at_s: u64,
 }
 
 impl Attestation {
-    /// The lowest feature level at which the log and the state may contain anything of this module.
+    /// Lowest feature level that supports attestations and the other types in this module.
     pub const SINCE: FeatureLevel = FeatureLevel(5);
 }
 
-/// Somebody who has shown a token of the identity provider.
+/// A user who has presented a valid token from the identity provider.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AttestedPerson {
-    /// Finds the account, as in [`Proof::Identity`](super::Proof::Identity).
+    /// The identity by which the account is looked up, as in
+    /// [`SignInProof::Identity`](super::SignInProof::Identity).
     pub identity: IdentityHash,
-    /// Identities of the same person, which find that account from now on unless they have another.
+    /// Other identities of the same user. Each is linked to the account, unless it is already linked to one.
     pub aliases: Vec<IdentityHash>,
     pub name_source: NameSource,
     pub attestation: Attestation,
 }
 
-/// Origin of the account name in a sign-in.
+/// Where the account name in an identity provider sign-in comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NameSource {
     Username,
-    /// The part of an email address before the `@`, which anybody can have in another domain.
+    /// The local part of an email address. It is not unique, because anyone can get the same local part in
+    /// another domain.
     Address,
-    /// The administrators give this account to the person, even if it belongs to another identity.
+    /// A link configured by an administrator. It assigns the account to the user even if the account belongs
+    /// to another identity.
     Link,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ProviderCommand {
-    /// Records the token of somebody who was refused, so that what earlier tokens gave ends.
+    /// Records the claims of a user whose sign-in was rejected, which revokes the permissions granted by
+    /// earlier tokens.
     Attest { identity: IdentityHash, attestation: Attestation },
-    /// Makes the origin's user a server operator by the right of this account of the provider.
+    /// Makes the requesting user a server operator, based on the identity provider's claims for `account`.
     ServerOperator { account: String },
-    /// Makes such a user an ordinary one, since the account has lost the right.
+    /// Revokes a user's server operator status, because the identity provider's claims no longer grant it.
     EndServerOperator { user: UserId },
 }

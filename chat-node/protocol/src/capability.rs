@@ -1,5 +1,4 @@
-//! Capabilities: their names, sets of them, and the lists of the CAP command (IRCv3 capability
-//! negotiation).
+//! IRCv3 capability negotiation: capability names, sets of capabilities, and the lists in CAP commands.
 
 use std::fmt;
 
@@ -7,7 +6,7 @@ use crate::write::pack_words;
 
 macro_rules! capabilities {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
-        /// A capability that this server knows.
+        /// An IRCv3 capability that this server implements.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
         pub enum Capability {
@@ -24,7 +23,7 @@ macro_rules! capabilities {
                 }
             }
 
-            /// Names are case-sensitive.
+            /// Returns the capability with the given case-sensitive name, if there is one.
             pub fn from_name(name: &str) -> Option<Self> {
                 match name {
                     $($name => Some(Self::$variant),)*
@@ -41,13 +40,13 @@ capabilities! {
     AwayNotify = "away-notify",
     Batch = "batch",
     CapNotify = "cap-notify",
-    /// The channels of the account, after signing in.
+    /// Sends the client its account's channel list after it signs in.
     Channels = "chatroom.dev/channels",
-    /// Exactly-once sending, with the tag `chatroom.dev/id`.
+    /// Enables exactly-once sending of messages, using the `chatroom.dev/id` tag.
     MessageId = "chatroom.dev/id",
-    /// Resuming after a lost connection, with the command `RESUME`.
+    /// Lets a client resume its session with the `RESUME` command after losing the connection.
     Resume = "chatroom.dev/resume",
-    /// Staying signed in, with a token for each device.
+    /// Lets a client stay signed in, using a per-device token.
     SignIn = "chatroom.dev/sign-in",
     AccountRegistration = "draft/account-registration",
     ChatHistory = "draft/chathistory",
@@ -68,18 +67,21 @@ capabilities! {
     SetName = "setname",
     StandardReplies = "standard-replies",
     UserhostInNames = "userhost-in-names",
-    // New ones go to the end: a client below version 302 learns only of those that fit into one line.
+    // Add new capabilities at the end: clients below version 302 see only the capabilities that fit in one
+    // line.
     EventPlayback = "draft/event-playback",
     Redaction = "draft/message-redaction",
     Multiline = "draft/multiline",
     Search = "soju.im/search",
-    /// Whom and what a person does not want to hear of, on all its clients.
+    /// Synchronizes a user's block and mute preferences across all of the user's clients.
     Preferences = "chatroom.dev/preferences",
 }
 
 impl Capability {
-    /// Capabilities that must be enabled for this one to have an effect. They can be requested in
-    /// any order, so a request for this one alone is accepted; see [`Capabilities::effective`].
+    /// Returns the capabilities that must also be enabled for this capability to take effect.
+    ///
+    /// Clients may request capabilities in any order, so a request without the dependencies is still
+    /// accepted. See [`Capabilities::effective`].
     pub const fn requires(self) -> Capabilities {
         match self {
             Self::LabeledResponse | Self::Multiline | Self::Preferences => {
@@ -109,13 +111,14 @@ pub struct Capabilities(u64);
 impl Capabilities {
     pub const EMPTY: Self = Self(0);
 
-    /// Every capability that this crate knows.
+    /// Returns the set of all capabilities that this crate implements.
     pub const fn all() -> Self {
         Self((1 << Capability::ALL.len()) - 1)
     }
 
-    /// The set for a number, without the bits that stand for no capability. The numbers change from one version
-    /// to another, so use [`Self::names`] in anything that is stored.
+    /// Creates a set from a bit mask, ignoring unknown bits.
+    ///
+    /// The bit positions change between versions, so use [`Self::names`] for anything that is stored.
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits & Self::all().0)
     }
@@ -147,17 +150,18 @@ impl Capabilities {
         self.0 == 0
     }
 
-    /// The capabilities in the order of [`Capability::ALL`].
+    /// Iterates over the capabilities in the set, in the order of [`Capability::ALL`].
     pub fn iter(self) -> impl Iterator<Item = Capability> {
         Capability::ALL.iter().copied().filter(move |capability| self.contains(*capability))
     }
 
-    /// The names of the capabilities, in the same order.
+    /// Iterates over the names of the capabilities in the set, in the order of [`Capability::ALL`].
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         self.iter().map(Capability::name)
     }
 
-    /// The capabilities whose requirements are enabled too. Only these change what is sent.
+    /// Returns the capabilities in the set whose dependencies are also in the set. Only these affect what the
+    /// server sends.
     #[must_use]
     pub fn effective(self) -> Self {
         self.iter().filter(|capability| self.contains_all(capability.requires())).collect()
@@ -176,18 +180,19 @@ impl fmt::Debug for Capabilities {
     }
 }
 
-/// The version of capability negotiation that a client named in `CAP LS <version>`.
+/// The capability negotiation version that a client sent in `CAP LS <version>`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CapVersion {
-    /// No version, or one below 302: no values, one line.
+    /// No version, or a version below 302. Capability lists have no values and must fit in one line.
     #[default]
     V301,
-    /// 302 or above: values, continuation lines, `cap-notify` always on.
+    /// Version 302 or later. Capability lists have values and may span several lines, and `cap-notify` is
+    /// always enabled.
     V302,
 }
 
 impl CapVersion {
-    /// Parses the parameter of `CAP LS`. Anything but a number counts as no version.
+    /// Parses the parameter of `CAP LS`. A non-numeric parameter is treated as no version.
     pub fn parse(param: Option<&str>) -> Self {
         match param.and_then(|param| param.parse::<u32>().ok()) {
             Some(302..) => Self::V302,
@@ -196,14 +201,15 @@ impl CapVersion {
     }
 }
 
-/// The server cannot grant a `CAP REQ`. It answers `NAK` with the list as requested, and nothing
-/// changes.
+/// The error for a rejected `CAP REQ`. The server replies with `NAK` and the requested list, and no
+/// capability changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Nak;
 
-/// Returns the capabilities of a client after `CAP REQ :<list>`. The list is granted as a whole or
-/// not at all. A name that is not in `offered` is refused, and so is disabling `cap-notify` with
-/// version 302. On success, the server answers `ACK` with the list as requested.
+/// Applies `CAP REQ :<list>` to `current`, and returns the client's new capabilities.
+///
+/// The request is atomic. It fails if it contains a capability that is not in `offered`, or if it disables
+/// `cap-notify` with version 302. On success, the server replies with `ACK` and the requested list.
 pub fn request(
     list: &str,
     current: Capabilities,
@@ -211,12 +217,12 @@ pub fn request(
     version: CapVersion,
 ) -> Result<Capabilities, Nak> {
     list.split(' ').filter(|word| !word.is_empty()).try_fold(current, |set, word| {
-        let (off, name) = match word.strip_prefix('-') {
+        let (is_disable, name) = match word.strip_prefix('-') {
             Some(name) => (true, name),
             None => (false, word),
         };
         let capability = Capability::from_name(name).filter(|known| offered.contains(*known)).ok_or(Nak)?;
-        match (off, capability, version) {
+        match (is_disable, capability, version) {
             (true, Capability::CapNotify, CapVersion::V302) => Err(Nak),
             (true, _, _) => Ok(set.without(capability)),
             (false, _, _) => Ok(set.with(capability)),
@@ -224,8 +230,10 @@ pub fn request(
     })
 }
 
-/// The words of `CAP LS` and `CAP NEW`: names, and with version 302 also the values, which `value`
-/// returns.
+/// Returns the items to list in `CAP LS` and `CAP NEW`.
+///
+/// Each item is a capability name. With version 302, it also includes the result of `value`, as in
+/// `name=value`.
 pub fn words(
     set: Capabilities,
     version: CapVersion,
@@ -240,14 +248,15 @@ pub fn words(
 /// One line of a reply to `CAP LS` or `CAP LIST`: `CAP <client> LS [*] :<text>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CapLine {
-    /// Whether more lines follow. If so, the `*` is sent.
+    /// Whether more lines follow, which is indicated by a `*` parameter.
     pub continued: bool,
     pub text: String,
 }
 
-/// Splits words into lines whose text has at most `capacity` bytes. Returns at least one line,
-/// which may be empty. Clients below version 302 do not know continuation lines and get one line,
-/// with as many words as fit.
+/// Packs a capability list into reply lines with at most `capacity` bytes of text each.
+///
+/// Always returns at least one line, which may be empty. Clients below version 302 do not support
+/// continuation lines, so they get only the items that fit in the first line.
 pub fn lines(
     words: impl IntoIterator<Item: AsRef<str>>,
     version: CapVersion,

@@ -1,12 +1,13 @@
-//! Case folding as in `CASEMAPPING=ascii`: A–Z become a–z, and everything else stays as it is.
+//! Case folding for `CASEMAPPING=ascii`: A–Z become a–z, and all other characters are unchanged.
 //!
-//! The standard library does that; [`Folded`] only tells folded names from typed ones.
+//! The standard library does the folding. The [`Folded`] type only distinguishes folded names from names as
+//! they were typed.
 
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
-/// A folded name, for comparisons and as a key. Cheap to clone.
+/// A case-folded name, for use in comparisons and as a map key. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Folded(Arc<str>);
 
@@ -20,7 +21,7 @@ impl Folded {
     }
 }
 
-/// Folds a name for one lookup. Most names need no copy for that.
+/// Converts a name to ASCII lowercase. Allocates only if the name contains an uppercase letter.
 pub fn fold(name: &str) -> Cow<'_, str> {
     if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
         Cow::Owned(name.to_ascii_lowercase())
@@ -29,7 +30,7 @@ pub fn fold(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// Whether two names differ in case at most.
+/// Returns whether two names are equal, ignoring ASCII case.
 pub fn same(a: &str, b: &str) -> bool {
     a.eq_ignore_ascii_case(b)
 }

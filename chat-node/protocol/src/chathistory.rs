@@ -5,34 +5,36 @@ use thiserror::Error;
 use crate::msgid::MsgId;
 use crate::time::UnixMillis;
 
-/// A place in a history.
+/// A reference to a point in a conversation's history: a timestamp or a message ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Selector {
     Time(UnixMillis),
     Message(MsgId),
 }
 
-/// A client's request. The result never includes the messages at the selectors. `limit` is at least
-/// 1 and at most the server's limit.
+/// A parsed CHATHISTORY request.
+///
+/// The result never includes the messages that the selectors refer to. `limit` is between 1 and the server's
+/// maximum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HistoryRequest<'a> {
-    /// The last `limit` messages before `at`.
+    /// Requests the last `limit` messages before `at`.
     Before { target: &'a str, at: Selector, limit: u32 },
-    /// The first `limit` messages after `at`.
+    /// Requests the first `limit` messages after `at`.
     After { target: &'a str, at: Selector, limit: u32 },
-    /// The last `limit` messages; if `after` is given, only those after it.
+    /// Requests the latest `limit` messages, restricted to messages after `after` if that is given.
     Latest { target: &'a str, after: Option<Selector>, limit: u32 },
-    /// About `limit` / 2 messages on each side of `at`.
+    /// Requests about `limit / 2` messages on each side of `at`.
     Around { target: &'a str, at: Selector, limit: u32 },
-    /// The `limit` messages nearest to `from` in the direction of `to`, which may come before
+    /// Requests up to `limit` messages between `from` and `to`, starting at `from`. `to` may be earlier than
     /// `from`.
     Between { target: &'a str, from: Selector, to: Selector, limit: u32 },
-    /// The conversations with a message between two times, which may be in either order.
+    /// Requests the conversations that have a message between two times. The times may be in either order.
     Targets { from: UnixMillis, to: UnixMillis, limit: u32 },
 }
 
 impl<'a> HistoryRequest<'a> {
-    /// The channel or nick; none for `TARGETS`.
+    /// Returns the requested channel or nick, or `None` for `TARGETS`.
     pub const fn target(&self) -> Option<&'a str> {
         match self {
             Self::Before { target, .. }
@@ -44,7 +46,7 @@ impl<'a> HistoryRequest<'a> {
         }
     }
 
-    /// The subcommand in upper case, which is the context of every `FAIL CHATHISTORY`.
+    /// Returns the subcommand in uppercase. It is the first context parameter of a `FAIL CHATHISTORY` reply.
     pub const fn subcommand(&self) -> &'static str {
         match self {
             Self::Before { .. } => "BEFORE",
@@ -57,8 +59,9 @@ impl<'a> HistoryRequest<'a> {
     }
 }
 
-/// Why a request is invalid. The reply is `FAIL CHATHISTORY <code()> <context()…> :<text>`, with
-/// the message of the error as its text.
+/// An error from parsing a CHATHISTORY request.
+///
+/// It is sent as `FAIL CHATHISTORY <code()> <context()…> :<text>`, where the text is the error's message.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum HistoryError<'a> {
     #[error("A subcommand is missing: BEFORE, AFTER, LATEST, AROUND, BETWEEN or TARGETS")]
@@ -84,7 +87,7 @@ impl<'a> HistoryError<'a> {
         }
     }
 
-    /// The parameters between the code and the text.
+    /// Returns the context parameters of the `FAIL` reply, which go between the code and the text.
     pub fn context(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         let (first, second): (Option<&'a str>, Option<&'a str>) = match *self {
             Self::NoSubcommand => (None, None),
@@ -100,7 +103,7 @@ impl<'a> HistoryError<'a> {
     }
 }
 
-/// Parses the parameters of `CHATHISTORY`. A limit above `max_limit` is lowered to it.
+/// Parses the parameters of `CHATHISTORY`. The requested limit is capped at `max_limit`.
 pub fn parse<'a>(params: &[&'a str], max_limit: u32) -> Result<HistoryRequest<'a>, HistoryError<'a>> {
     let Some((&given, rest)) = params.split_first() else {
         return Err(HistoryError::NoSubcommand);

@@ -1,23 +1,25 @@
-//! Splits a stream of bytes into lines, in bounded memory.
+//! Splits a byte stream into lines, using bounded memory.
 //!
-//! Own code, because `LinesCodec` of `tokio-util` copies each line to a string.
+//! `LinesCodec` from `tokio-util` is not used because it copies each line into a `String`.
 
 use crate::wire_sizes;
 
 /// Result of [`LineFramer::next_line`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framed<'a> {
-    /// A line without its line ending; never empty.
+    /// A complete line without its line ending. It is never empty.
     Line(&'a [u8]),
-    /// The current line is over the limit (417). Reported once; the rest of the line is skipped.
+    /// The current line exceeds the length limit (`ERR_INPUTTOOLONG`). This is reported once, and the rest of
+    /// the line is skipped.
     TooLong,
 }
 
-/// Collects bytes from a socket until a line is complete. Lines end with LF or CR LF; empty lines
-/// are skipped.
+/// Buffers bytes from a socket and splits them into lines. Lines end with LF or CR LF, and empty lines are
+/// skipped.
 ///
-/// Some notifiers end their lines with CR alone, so CR ends a line until the first chunk that has an LF. In that
-/// chunk and after it, a CR within a line stays there: it must not turn the text after it into a command.
+/// Some notification scripts end their lines with a bare CR, so CR also ends a line until the first chunk
+/// that contains an LF. From that chunk on, a bare CR stays in the line, so that the text after it cannot
+/// become a separate command.
 ///
 /// ```
 /// # use chat_protocol::{Framed, LineFramer};
@@ -30,41 +32,41 @@ pub enum Framed<'a> {
 /// ```
 #[derive(Debug)]
 pub struct LineFramer {
-    /// The part of a line that came with earlier chunks: at most `limit` + 1 bytes, the last for a
-    /// CR.
+    /// The incomplete line from earlier chunks. It holds at most `limit` bytes plus a trailing CR.
     partial: Vec<u8>,
     limit: usize,
     state: State,
     ending: Ending,
 }
 
-/// What ends the lines of the current chunk.
+/// The line terminator to look for in the current chunk of input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ending {
-    /// Earlier chunks had no LF, and this one has not been searched for one.
+    /// Earlier chunks contained no LF, and the current chunk has not been searched yet.
     Unknown,
-    /// This chunk has no LF either. Searching it again for each line would take quadratic time.
+    /// The current chunk contains no LF, so CR ends a line. Remembering this avoids a quadratic search for
+    /// LF.
     Cr,
-    /// There has been an LF.
+    /// An LF has been seen, so only LF ends a line.
     Lf,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// `partial` is the beginning of the next line.
+    /// Reading a line, whose start is buffered in `partial`.
     Reading,
-    /// `partial` was returned as a line and must be cleared.
+    /// The buffered line was returned to the caller, so `partial` must be cleared on the next call.
     Given,
-    /// An overlong line was reported, and its end has not come yet.
+    /// Discarding the rest of a line that was reported as too long.
     Skipping,
 }
 
-/// A buffer that grew beyond this for a tagged line is freed, so that quiet connections use little
-/// memory.
+/// Maximum buffer capacity to retain between lines. A buffer that grew larger for a tagged line is freed, so
+/// that idle connections use little memory.
 const KEPT_CAPACITY_BYTES: usize = wire_sizes::BODY_BYTES;
 
 impl LineFramer {
-    /// Creates a framer for clients' lines ([`wire_sizes::CLIENT_LINE_BYTES`]).
+    /// Creates a framer with the length limit for client lines, [`wire_sizes::MAX_CLIENT_LINE_BYTES`].
     pub fn new() -> Self {
         Self::with_limit(wire_sizes::CLIENT_LINE_BYTES)
     }
@@ -74,9 +76,10 @@ impl LineFramer {
         Self { partial: Vec::new(), limit, state: State::Reading, ending: Ending::Unknown }
     }
 
-    /// Takes bytes from the front of `input` up to the end of a line. Returns `None` when `input`
-    /// is used up; call it again with the next chunk. A line that is entirely in `input` is not
-    /// copied.
+    /// Consumes bytes from the front of `input` and returns the next line.
+    ///
+    /// Returns `None` when `input` is exhausted; call it again with the next chunk. A line that lies entirely
+    /// within `input` is not copied.
     pub fn next_line<'f, 'i: 'f>(&'f mut self, input: &mut &'i [u8]) -> Option<Framed<'f>> {
         if self.state == State::Given {
             self.forget_partial();
@@ -118,18 +121,19 @@ impl LineFramer {
         }
     }
 
-    /// Number of bytes held of an unfinished line.
+    /// Returns the number of buffered bytes of an incomplete line.
     pub fn pending(&self) -> usize {
         if self.state == State::Reading { self.partial.len() } else { 0 }
     }
 
-    /// Takes the bytes before the next line ending, if `input` has one.
+    /// Consumes and returns the bytes before the next line ending. Returns `None` if `input` contains no line
+    /// ending.
     fn take_line<'i>(&mut self, input: &mut &'i [u8]) -> Option<&'i [u8]> {
         if self.ending == Ending::Unknown {
             self.ending = if input.contains(&b'\n') { Ending::Lf } else { Ending::Cr };
         }
-        let last = if self.ending == Ending::Lf { b'\n' } else { b'\r' };
-        let end = memchr::memchr(last, input);
+        let terminator = if self.ending == Ending::Lf { b'\n' } else { b'\r' };
+        let end = memchr::memchr(terminator, input);
         if self.ending == Ending::Cr && end.is_none_or(|end| end + 1 == input.len()) {
             self.ending = Ending::Unknown;
         }

@@ -1,55 +1,55 @@
-//! Glob patterns: `*` matches any characters, `?` matches one, and ASCII case does not matter.
+//! Glob patterns: `*` matches any sequence of characters, `?` matches one character, and ASCII case is
+//! ignored.
 //!
-//! Own code, because the crates for such patterns (`wildmatch`, `wildcard`) take quadratic time for
-//! the worst of them.
+//! The `wildmatch` and `wildcard` crates are not used because they take quadratic time in the worst case.
 
 use std::cell::OnceCell;
 
-/// A pattern to match against many texts.
+/// A glob pattern that can be matched against many strings.
 ///
-/// Anyone who may write a pattern may write the worst one, so matching takes time linear in the
-/// text for every pattern. The simple algorithm, which goes back to the last `*` only, is the
-/// fastest for the patterns that people write, and gets as many steps as those take. In the rare
-/// other cases an automaton decides, which follows all alternatives at once with one bit for each.
+/// Patterns come from untrusted users, so matching takes time linear in the text for every pattern. It first
+/// tries backtracking to the last `*`, which is fastest for typical patterns. If that exceeds a step limit,
+/// it falls back to a bit-parallel automaton that tracks all alternatives at once.
 pub struct Glob<'a> {
     pattern: &'a str,
-    /// Minimum number of characters in a matching text. A pattern longer than any name is rejected
-    /// without looking at the text.
+    /// Minimum number of characters in a matching text. Shorter texts are rejected without being scanned.
     least: usize,
     automaton: OnceCell<Automaton>,
 }
 
-/// Whether `text` matches `pattern`; see [`Glob`].
+/// Returns whether `text` matches the glob `pattern`. See [`Glob`].
 pub fn glob(pattern: &str, text: &str) -> bool {
     Glob::new(pattern).matches(text)
 }
 
-/// Whether a text has a wildcard, which makes it a mask rather than a name.
+/// Returns whether `text` contains `*` or `?`, which makes it a mask rather than a name.
 pub fn has_wildcard(text: &str) -> bool {
     text.contains(['*', '?'])
 }
 
 impl<'a> Glob<'a> {
-    /// `\*` and `\?` match the characters themselves. Any other `\` is a backslash, since nicks may
-    /// contain one (RFC 2812 section 2.5).
+    /// Creates a glob from `pattern`.
+    ///
+    /// `\*` and `\?` match a literal `*` and `?`. Any other `\` is a literal backslash, because nicks may
+    /// contain backslashes (RFC 2812 section 2.5).
     pub fn new(pattern: &'a str) -> Self {
         let least = tokens(pattern).filter(|token| !matches!(token, Token::Any)).count();
         Self { pattern, least, automaton: OnceCell::new() }
     }
 
-    /// Whether the pattern matches the whole of `text`.
+    /// Returns whether the pattern matches the whole of `text`.
     pub fn matches(&self, text: &str) -> bool {
         // A text has at least as many bytes as characters.
         if text.len() < self.least {
             return false;
         }
-        // A pattern that needed the automaton for one text needs it for others.
+        // Once a pattern has needed the automaton, skip backtracking for all further texts.
         let walked =
             if self.automaton.get().is_none() { walk(self.pattern, text, self.steps(text)) } else { None };
         walked.unwrap_or_else(|| self.automaton.get_or_init(|| Automaton::new(self.pattern)).matches(text))
     }
 
-    /// Number of steps for the simple algorithm: enough to look at everything about twice.
+    /// Returns the step limit for backtracking, which is enough to scan the pattern and `text` about twice.
     fn steps(&self, text: &str) -> usize {
         2 * (self.pattern.len() + text.len()) + 16
     }
@@ -87,7 +87,7 @@ fn tokens(mut pattern: &str) -> impl Iterator<Item = Token> {
     })
 }
 
-/// Matches with the simple algorithm. Returns `None` if it takes more than `steps`.
+/// Matches `text` by backtracking to the last `*`. Returns `None` if that takes more than `steps` steps.
 fn walk(pattern: &str, text: &str, steps: usize) -> Option<bool> {
     let (mut pattern, mut text) = (pattern, text);
     // Where to continue if the current attempt fails: after the last `*`, one character further in
@@ -127,21 +127,23 @@ fn walk(pattern: &str, text: &str, steps: usize) -> Option<bool> {
     None
 }
 
-/// A part of a set of states, with one bit for each state.
+/// One word of a bit set of automaton states.
 type Word = u64;
 const BITS: usize = Word::BITS as usize;
 
-/// The pattern as an automaton. In state `n`, the first `n` characters of the pattern are matched.
-/// Each alternative is in one state, so a set of states describes all of them.
+/// A nondeterministic automaton for a glob pattern, simulated with bit sets.
+///
+/// In state `n`, the first `n` tokens of the pattern other than `*` have been matched.
 struct Automaton {
-    /// Number of words in a set of states.
+    /// Number of `u64` words in each bit set of states.
     words: usize,
-    /// For each class of characters, the set of states whose next token matches them. The first is
-    /// for characters that the pattern does not contain.
+    /// Transition table: for each character class, the bit set of states whose next token matches the class.
+    ///
+    /// Class 0 covers the characters that do not occur in the pattern.
     rows: Vec<Word>,
     ascii: [u8; 128],
     others: Vec<(char, usize)>,
-    /// States at a `*`, which an alternative need not leave.
+    /// Bit set of the states at a `*`, which stay active on any character.
     stays: Vec<Word>,
     last: usize,
 }
@@ -158,11 +160,11 @@ impl Automaton {
             stays: vec![0; words],
             last: states - 1,
         };
-        let named = tokens(pattern).filter_map(|token| match token {
+        let literals = tokens(pattern).filter_map(|token| match token {
             Token::Char(char) => Some(char.to_ascii_lowercase()),
             Token::Any | Token::One => None,
         });
-        for char in named {
+        for char in literals {
             if automaton.class(char) == 0 {
                 let class = automaton.rows.len() / words;
                 automaton.rows.resize((class + 1) * words, 0);
@@ -199,23 +201,23 @@ impl Automaton {
     }
 
     fn matches(&self, text: &str) -> bool {
-        let mut at = vec![0; self.words];
-        at[0] = 1;
+        let mut active = vec![0; self.words];
+        active[0] = 1;
         for char in text.chars() {
             let class = self.class(char.to_ascii_lowercase());
-            let takes = &self.rows[class * self.words..][..self.words];
-            let (mut carry, mut left) = (0, 0);
-            for (word, bits) in at.iter_mut().enumerate() {
-                let goes_on = *bits & takes[word];
-                *bits = (goes_on << 1) | carry | (*bits & self.stays[word]);
-                carry = goes_on >> (BITS - 1);
-                left |= *bits;
+            let matching = &self.rows[class * self.words..][..self.words];
+            let (mut carry, mut any_active) = (0, 0);
+            for (word, bits) in active.iter_mut().enumerate() {
+                let advancing = *bits & matching[word];
+                *bits = (advancing << 1) | carry | (*bits & self.stays[word]);
+                carry = advancing >> (BITS - 1);
+                any_active |= *bits;
             }
-            if left == 0 {
+            if any_active == 0 {
                 return false;
             }
         }
-        at[self.last / BITS] & (1 << (self.last % BITS)) != 0
+        active[self.last / BITS] & (1 << (self.last % BITS)) != 0
     }
 }
 
@@ -225,7 +227,7 @@ mod tests {
 
     use super::*;
 
-    /// Matches with both algorithms, which must agree.
+    /// Matches with both algorithms, asserts that they agree, and returns the result.
     fn both(pattern: &str, text: &str) -> bool {
         let walked = walk(pattern, text, usize::MAX).expect("the steps are not limited");
         assert_eq!(Automaton::new(pattern).matches(text), walked, "{pattern} {text}");

@@ -6,7 +6,7 @@ use crate::numeric::{self, Numeric};
 use crate::wire_sizes;
 use crate::write::LineWriter;
 
-/// The tokens, in the order in which they are sent.
+/// A list of `RPL_ISUPPORT` tokens, in the order in which they are sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Isupport {
     tokens: Vec<String>,
@@ -43,22 +43,22 @@ impl Isupport {
         &self.tokens
     }
 
-    /// Appends the lines, with at most [`wire_sizes::ISUPPORT_TOKENS_PER_LINE`] tokens each. No
-    /// token is truncated.
+    /// Appends the `RPL_ISUPPORT` lines to `out`, with at most [`wire_sizes::MAX_ISUPPORT_TOKENS_PER_LINE`]
+    /// tokens each. Tokens are never truncated.
     pub fn write(&self, out: &mut Vec<u8>, server: &str, client: &str) {
         let fixed = ":  005  :".len() + server.len() + client.len() + NUMERIC.text().len();
         let capacity = wire_sizes::BODY_TEXT_BYTES.saturating_sub(fixed);
         let mut rest = &self.tokens[..];
         while !rest.is_empty() {
             let mut bytes = 0;
-            let fits = rest
-                .iter()
-                .take(wire_sizes::ISUPPORT_TOKENS_PER_LINE)
-                .take_while(|token| {
-                    bytes += token.len() + 1;
-                    bytes <= capacity
-                })
-                .count();
+            let mut fits = 0;
+            for token in rest.iter().take(wire_sizes::ISUPPORT_TOKENS_PER_LINE) {
+                bytes += token.len() + 1;
+                if bytes > capacity {
+                    break;
+                }
+                fits += 1;
+            }
             // A single token longer than a line would be truncated, but this server has none.
             let (line, after) = rest.split_at(fits.max(1));
             LineWriter::begin(out)

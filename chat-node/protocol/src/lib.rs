@@ -1,14 +1,16 @@
-//! IRC on the wire: parses lines and tags to typed values, and writes typed values as lines.
+//! The IRC wire format: parses lines and tags into typed values, and writes typed values as lines.
 //!
-//! Nothing here does I/O, reads a clock or uses randomness. No input can cause a panic, and the
-//! length of a line bounds all allocations (see [`wire_sizes`]).
+//! This crate does no I/O, reads no clock and uses no randomness. No input can cause a panic, and all
+//! allocations are bounded by the length of a line (see [`wire_sizes`]).
 //!
-//! Sources: the Modern IRC Client Protocol (modern.ircdocs.horse), the IRCv3 specifications
-//! (ircv3.net), RFC 2812.
+//! Sources: the Modern IRC Client Protocol (modern.ircdocs.horse), the IRCv3 specifications (ircv3.net), RFC
+//! 2812.
 //!
-//! `framer.rs` finds the ends of lines, `line.rs` and `tags.rs` parse them, and `write.rs` writes them.
-//! `name.rs` has the rules for nicks and channel names, `casemap.rs` compares them, and `mask.rs` matches
-//! bans. The lists are `capability.rs`, `numeric.rs` and `isupport.rs`.
+//! - Lines: `framer.rs` splits the input into lines, `line.rs` and `tags.rs` parse them, and `write.rs`
+//!   writes them.
+//! - Names: `name.rs` validates nicks and channel names, `casemap.rs` compares them, and `mask.rs` matches
+//!   bans.
+//! - Tables: `capability.rs`, `numeric.rs` and `isupport.rs`.
 
 pub mod capability;
 pub mod casemap;

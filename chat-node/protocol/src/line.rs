@@ -1,6 +1,6 @@
 //! Parses a line from a client without copying it.
 //!
-//! Own code, because `irc-proto` copies each part of a line to a string.
+//! `irc-proto` is not used because it copies each part of a line into a `String`.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -11,50 +11,50 @@ use thiserror::Error;
 use crate::tags::Tags;
 use crate::wire_sizes;
 
-/// A parsed line. All of its parts borrow from the parsed bytes.
+/// A parsed IRC line. All fields borrow from the input bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Line<'a> {
-    /// The tags, still escaped.
+    /// The message tags, with their values still escaped.
     pub tags: Tags<'a>,
-    /// The source after a leading `:`. Clients should not send one, and the server does not trust
-    /// it.
+    /// The source that follows a leading `:`, if any. Clients should not send a source, and the server does
+    /// not trust it.
     pub source: Option<&'a str>,
-    /// The command as typed: any word, in either case.
+    /// The command as the client sent it. It is neither validated nor converted to uppercase.
     pub verb: &'a str,
-    /// The parameters. The trailing one does not include its `:`.
+    /// The command's parameters. The trailing parameter does not include its leading `:`.
     pub params: Params<'a>,
 }
 
-/// Why a line is invalid. Each variant names the reply to the client.
+/// An error from parsing an IRC line.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum LineError {
-    /// The body or the tags are over their limit. The reply is `ERR_INPUTTOOLONG` (417), and the
-    /// line is dropped.
+    /// The body or the tags exceed their length limit. The server drops the line and replies with
+    /// `ERR_INPUTTOOLONG` (417).
     #[error(
         "the line is longer than {} bytes (tags: {})",
         wire_sizes::BODY_BYTES,
         wire_sizes::CLIENT_TAG_DATA_BYTES
     )]
     TooLong,
-    /// `FAIL * INVALID_UTF8`.
+    /// The line is not valid UTF-8. The server replies with `FAIL * INVALID_UTF8`.
     #[error("the line is not valid UTF-8")]
     InvalidUtf8,
-    /// Only spaces; ignored without a reply.
+    /// The line is empty or contains only spaces. The server ignores it without a reply.
     #[error("the line is empty")]
     Empty,
-    /// Tags or a source without a command after them.
+    /// The line has tags or a source, but no command.
     #[error("the line has no command")]
     NoCommand,
-    /// A NUL, or a CR that does not end the line.
+    /// The line contains a NUL, or a CR or LF that is not its line ending.
     #[error("the line contains a NUL or a carriage return")]
     ForbiddenByte,
 }
 
 impl<'a> Line<'a> {
-    /// Parses a line without its line ending, from a framer or from one WebSocket message.
+    /// Parses a line without its line ending, as read from a framer or from one WebSocket message.
     ///
-    /// Several spaces count as one, as on all servers. The 15th parameter takes the rest of the
-    /// line, with or without a colon.
+    /// Consecutive spaces count as one separator, as on other servers. The 15th parameter extends to the end
+    /// of the line, with or without a colon.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, LineError> {
         if bytes.len() > wire_sizes::CLIENT_LINE_BYTES {
             return Err(LineError::TooLong);
@@ -91,12 +91,12 @@ impl<'a> Line<'a> {
         Ok(Self { tags: Tags::from_raw(tags), source, verb, params: Params::parse(rest) })
     }
 
-    /// Whether this is the command `verb`, in any case.
+    /// Returns whether the line's command is `verb`, ignoring case.
     pub fn is(&self, verb: &str) -> bool {
         self.verb.eq_ignore_ascii_case(verb)
     }
 
-    /// The command in upper case, for a `match`. Borrowed if it was typed that way.
+    /// Returns the command in uppercase. Allocates only if the client sent lowercase letters.
     pub fn verb_upper(&self) -> Cow<'a, str> {
         if self.verb.bytes().any(|byte| byte.is_ascii_lowercase()) {
             Cow::Owned(self.verb.to_ascii_uppercase())
@@ -105,13 +105,13 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// The unescaped value of the `label` tag, if it is valid for a reply (1 to 64 bytes).
+    /// Returns the unescaped value of the `label` tag, or `None` if it is missing or not 1 to 64 bytes long.
     pub fn label(&self) -> Option<Cow<'a, str>> {
         self.tags.get("label").filter(|label| !label.is_empty() && label.len() <= wire_sizes::LABEL_BYTES)
     }
 }
 
-/// The parameters of a line, at most [`wire_sizes::PARAMS`]. Can be used as a slice.
+/// The parameters of a line, at most [`wire_sizes::MAX_PARAMS`]. Dereferences to a slice.
 #[derive(Clone, Copy)]
 pub struct Params<'a> {
     items: [&'a str; wire_sizes::PARAMS],
@@ -141,23 +141,23 @@ impl<'a> Params<'a> {
         }
     }
 
-    /// The parameter at `index`, if the client sent it. Unlike an element of the slice, it has the
-    /// lifetime of the line.
+    /// Returns the parameter at `index`, if there is one. The result borrows from the line rather than from
+    /// `self`.
     pub fn at(&self, index: usize) -> Option<&'a str> {
         self.as_slice().get(index).copied()
     }
 
-    /// The parameter at `index`, if the client sent it and it is not empty.
+    /// Returns the parameter at `index`, or `None` if it is missing or empty.
     pub fn filled(&self, index: usize) -> Option<&'a str> {
         self.at(index).filter(|param| !param.is_empty())
     }
 
-    /// A parameter that is known to be there; empty otherwise.
+    /// Returns the parameter at `index`, or an empty string if it is missing.
     pub fn text(&self, index: usize) -> &'a str {
         self.at(index).unwrap_or_default()
     }
 
-    /// All parameters.
+    /// Returns all parameters as a slice.
     pub fn as_slice(&self) -> &[&'a str] {
         &self.items[..self.count]
     }

@@ -1,12 +1,11 @@
-//! The conditions of LIST, as `ELIST=CMNTU` announces them.
+//! The filters of the LIST command, as advertised by `ELIST=CMNTU`.
 
 use crate::casemap;
 use crate::mask;
 
-/// `LIST [<channels and conditions, comma-separated>]`.
+/// A parsed `LIST` command, whose parameter is a comma-separated list of channels and conditions.
 ///
-/// A channel is listed if it matches one of the names and masks (if there are any) and meets every
-/// condition.
+/// A channel is listed if it meets every condition and, if names or masks are given, matches one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListRequest<'a> {
     /// Channel names (`#rust`) and masks (`*rust*`).
@@ -14,38 +13,37 @@ pub struct ListRequest<'a> {
     pub conditions: Vec<ListCondition<'a>>,
 }
 
-/// A condition that a channel must meet. Times are in minutes before now.
+/// A condition that a channel must meet to be listed. Ages are in minutes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListCondition<'a> {
-    /// `>n`: more members than this.
+    /// `>n`: the channel has more than `n` members.
     MoreMembers(u32),
-    /// `<n`: fewer members than this.
+    /// `<n`: the channel has fewer than `n` members.
     FewerMembers(u32),
-    /// `!mask`: the name does not match.
+    /// `!mask`: the channel's name does not match the mask.
     NotNamed(&'a str),
-    /// `C>n`: created more than this long ago.
+    /// `C>n`: the channel was created more than `n` minutes ago.
     CreatedBefore(u32),
-    /// `C<n`: created less than this long ago.
+    /// `C<n`: the channel was created less than `n` minutes ago.
     CreatedWithin(u32),
-    /// `T>n`: topic set more than this long ago.
+    /// `T>n`: the topic was set more than `n` minutes ago.
     TopicBefore(u32),
-    /// `T<n`: topic set less than this long ago.
+    /// `T<n`: the topic was set less than `n` minutes ago.
     TopicWithin(u32),
 }
 
-/// The properties of a channel that LIST checks.
+/// The channel properties that LIST conditions are evaluated against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listed<'a> {
     pub name: &'a str,
     pub members: u32,
     pub created_minutes_ago: u64,
-    /// `None` if no topic is set.
+    /// Minutes since the topic was set, or `None` if the channel has no topic.
     pub topic_minutes_ago: Option<u64>,
 }
 
 impl<'a> ListRequest<'a> {
-    /// Parses the first parameter. Ignores conditions that are not well-formed, as other servers
-    /// do.
+    /// Parses the first parameter of `LIST`. Malformed conditions are ignored, as on other servers.
     pub fn parse(param: Option<&'a str>) -> Self {
         use ListCondition as Condition;
 
@@ -79,7 +77,7 @@ impl<'a> ListRequest<'a> {
         request
     }
 
-    /// Approximate number of characters to compare for a channel whose name has this many bytes.
+    /// Estimates how many characters must be compared to filter one channel whose name is `name_bytes` long.
     pub fn cost(&self, name_bytes: usize) -> usize {
         let unwanted = self.conditions.iter().filter_map(|condition| match condition {
             ListCondition::NotNamed(pattern) => Some(*pattern),
@@ -89,7 +87,7 @@ impl<'a> ListRequest<'a> {
         self.conditions.len() + patterns.map(|pattern| pattern.len() + name_bytes).sum::<usize>()
     }
 
-    /// Whether the channel is listed.
+    /// Returns whether `channel` matches the request and should be listed.
     pub fn accepts(&self, channel: &Listed<'_>) -> bool {
         let named = self.names.is_empty() || self.names.iter().any(|name| names(name, channel.name));
         named && self.conditions.iter().all(|condition| condition.accepts(channel))
@@ -118,7 +116,7 @@ fn names(pattern: &str, channel: &str) -> bool {
     if mask::has_wildcard(pattern) { mask::glob(pattern, channel) } else { casemap::same(pattern, channel) }
 }
 
-/// Parses `>n` or `<n`.
+/// Parses `>n` into `more(n)` and `<n` into `fewer(n)`. Returns `None` if `n` is not a number.
 fn compared<'a>(
     word: &str,
     more: fn(u32) -> ListCondition<'a>,

@@ -11,17 +11,17 @@ use crate::{
 
 pub use crate::glob::{Glob, glob, has_wildcard};
 
-/// Begins a ban of people who may join, but not speak.
+/// Prefix of a quiet ban, which lets matching users join a channel but not send messages.
 pub const QUIET: &str = "~q:";
 
-/// Begins a mask for people who are signed in to an account, which may have wildcards: `~a:mallory`.
+/// Prefix of a mask that matches users by account name, as in `~a:mallory`. The name may contain wildcards.
 pub const ACCOUNT: &str = "~a:";
 
-/// A mask in a list (`b`, `e`, `I`), in its complete form `nick!user@host`.
+/// A mask in a ban, exception or invite list, normalized to the full form `nick!user@host`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mask(String);
 
-/// Why a text cannot be a mask: `ERR_INVALIDMODEPARAM` (696).
+/// An error from parsing a mask. It is sent as `ERR_INVALIDMODEPARAM` (696).
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum BadMask {
     #[error("a mask cannot be empty")]
@@ -33,13 +33,18 @@ pub enum BadMask {
 }
 
 impl Mask {
-    /// Completes a mask as typed: `nick` becomes `nick!*@*`, `user@host` becomes `*!user@host`,
-    /// `nick!user` becomes `nick!user@*`, an address or a network becomes `*!*@address`, and an empty
-    /// part becomes `*`. Runs of `*` become one. The same holds after [`QUIET`].
-    /// Case is preserved; compare masks with [`Mask::same`]. A complete mask does not change, so
-    /// the result of [`Mask::as_str`] can be parsed again.
+    /// Validates a mask from a client and expands it to the full form `nick!user@host`.
+    ///
+    /// - `nick` becomes `nick!*@*`, `user@host` becomes `*!user@host`, and `nick!user` becomes `nick!user@*`.
+    /// - An IP address or network becomes `*!*@address`.
+    /// - An empty part becomes `*`, and consecutive `*` are collapsed.
+    /// - A mask after [`QUIET_PREFIX`] is expanded in the same way.
+    ///
+    /// Case is preserved, so compare masks with [`Mask::eq_ignore_case`]. Normalizing the result again does
+    /// not change it.
     pub fn complete(typed: &str) -> Result<Self, BadMask> {
-        // Without a nick, it is no quiet ban: earlier versions stored such masks, which must not change.
+        // `~q:` directly followed by `!` is not a quiet ban. Earlier versions stored such masks, and they
+        // must not change.
         if let Some(quiet) = typed.strip_prefix(QUIET).filter(|quiet| !quiet.starts_with('!'))
             && let Ok(mask) = Self::complete(quiet)
         {
@@ -79,12 +84,12 @@ impl Mask {
         &self.0
     }
 
-    /// Whether the mask matches `nick!user@host`.
+    /// Returns whether the mask matches `prefix`, a user's `nick!user@host`.
     pub fn matches(&self, prefix: &str) -> bool {
         glob(&self.0, prefix)
     }
 
-    /// Whether two masks are the same entry in a list.
+    /// Returns whether two masks are equal ignoring ASCII case, and thus denote the same list entry.
     pub fn same(&self, other: &Self) -> bool {
         self.0.eq_ignore_ascii_case(&other.0)
     }
@@ -102,19 +107,24 @@ impl fmt::Debug for Mask {
     }
 }
 
-/// The account in a mask that begins with [`ACCOUNT`]. With a nick, it is one that earlier versions
-/// stored, and names no account.
+/// Returns the account pattern of a mask that starts with [`ACCOUNT_PREFIX`], or `None` for any other mask.
+///
+/// A mask that contains `!` is an ordinary nick mask. Earlier versions stored such masks even with this
+/// prefix.
 pub fn account_in(mask: &str) -> Option<&str> {
     mask.strip_prefix(ACCOUNT).filter(|name| !name.is_empty() && !name.contains('!'))
 }
 
-/// Whether the text is an address, or a network such as `192.0.2.0/24`.
+/// Returns whether `text` is an IP address, or a CIDR network such as `192.0.2.0/24`.
 pub fn is_address(text: &str) -> bool {
     let (address, length) = text.split_once('/').unwrap_or((text, "0"));
     address.parse::<IpAddr>().is_ok() && length.parse::<u8>().is_ok()
 }
 
-/// Whether a mask names somebody, by one of these `nick!user@host` or by the account.
+/// Returns whether `mask` matches a user.
+///
+/// An account mask is matched against `account`. Any other mask is matched against each `nick!user@host` in
+/// `prefixes`.
 pub fn names<'a>(mask: &str, prefixes: impl IntoIterator<Item = &'a str>, account: Option<&str>) -> bool {
     match account_in(mask) {
         Some(named) => account.is_some_and(|account| glob(named, account)),
@@ -122,7 +132,8 @@ pub fn names<'a>(mask: &str, prefixes: impl IntoIterator<Item = &'a str>, accoun
     }
 }
 
-/// Whether `nick!user@host` matches a mask whose host may also be a network, as in `*!*@192.0.2.0/24`.
+/// Returns whether `mask` matches `prefix`, a user's `nick!user@host`. The mask's host may be a CIDR network,
+/// as in `*!*@192.0.2.0/24`.
 pub fn matches_network(mask: &str, prefix: &str) -> bool {
     let in_network = || {
         let ((names, network), (who, host)) = (mask.rsplit_once('@')?, prefix.rsplit_once('@')?);
@@ -131,7 +142,7 @@ pub fn matches_network(mask: &str, prefix: &str) -> bool {
     in_network().unwrap_or_else(|| glob(mask, prefix))
 }
 
-/// Whether the text is a network, such as `192.0.2.0/24`, and contains the address.
+/// Returns whether the CIDR `network` contains `address`, or `None` if `network` is not a valid network.
 fn contains(network: &str, address: IpAddr) -> Option<bool> {
     let (first, length) = network.split_once('/')?;
     let (first, length): (IpAddr, u32) = (first.parse().ok()?, length.parse().ok()?);
@@ -148,7 +159,7 @@ fn contains(network: &str, address: IpAddr) -> Option<bool> {
     }
 }
 
-/// Replaces each run of `*` with a single one. A `*` after a `\` is a character, not part of a run.
+/// Collapses consecutive `*` wildcards into one. An escaped `\*` is a literal and is not collapsed.
 fn squeeze(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;

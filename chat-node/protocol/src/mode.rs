@@ -1,11 +1,12 @@
-//! The MODE command: parses the changes that clients request, and formats those that were made. The
-//! channel modes are those of `CHANMODES=beI,k,fl,CMRimnst` and `PREFIX=(qaohv)~&@%+`.
+//! The MODE command: parses requested mode changes, and formats applied changes.
+//!
+//! The supported channel modes are `CHANMODES=beI,k,fl,CMRimnst` and `PREFIX=(qaohv)~&@%+`.
 
 use std::borrow::Cow;
 
 use crate::name;
 
-/// `+` or `-`.
+/// Whether a mode is being added (`+`) or removed (`-`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Sign {
     Add,
@@ -51,7 +52,7 @@ macro_rules! letters {
 }
 
 letters! {
-    /// Ranks of members, highest first.
+    /// The rank of a channel member. Variants are ordered from highest to lowest.
     Rank {
         Founder = 'q',
         Admin = 'a',
@@ -62,7 +63,7 @@ letters! {
 }
 
 impl Rank {
-    /// The character before the nick in NAMES.
+    /// Returns the prefix that is shown before a member's nick, for example in NAMES.
     pub const fn prefix(self) -> char {
         match self {
             Self::Founder => '~',
@@ -102,31 +103,31 @@ letters! {
     UserMode {
         Invisible = 'i',
         Bot = 'B',
-        /// Guests may not write to the user.
+        /// Blocks direct messages from users who are not signed in to an account.
         AccountsOnly = 'R',
-        /// A server operator. Users can only remove it.
+        /// Marks a server operator. Users can remove this mode with MODE, but cannot set it.
         Operator = 'o',
     }
 }
 
-/// The letter of the channel key.
+/// Mode letter for the channel key.
 pub const KEY_LETTER: char = 'k';
 
-/// The letter of the member limit.
+/// Mode letter for the channel's member limit.
 pub const LIMIT_LETTER: char = 'l';
 
-/// The letter of the limit on messages.
+/// Mode letter for the channel's flood limit (message rate limit).
 pub const FLOOD_LETTER: char = 'f';
 
-/// How many messages a member may write in how many seconds: both numbers of `5:10`.
+/// Parses a flood limit such as `5:10` into `(messages, seconds)`. Returns `None` unless both numbers are
+/// positive.
 pub fn parse_flood(text: &str) -> Option<(u16, u16)> {
     let (messages, seconds) = text.split_once(':')?;
     let (messages, seconds) = (messages.parse().ok()?, seconds.parse().ok()?);
     (messages > 0 && seconds > 0).then_some((messages, seconds))
 }
 
-/// A well-formed change that a client requests. Whether the client may make it is checked
-/// elsewhere.
+/// A syntactically valid channel mode change that a client requested. Permissions are checked elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChannelModeChange<'a> {
     Rank {
@@ -134,7 +135,8 @@ pub enum ChannelModeChange<'a> {
         rank: Rank,
         nick: &'a str,
     },
-    /// The mask is as typed; see [`Mask::complete`](crate::Mask::complete).
+    /// Adds or removes a list entry. The mask is not normalized yet; see
+    /// [`Mask::normalize`](crate::Mask::normalize).
     List {
         sign: Sign,
         list: ListMode,
@@ -145,11 +147,11 @@ pub enum ChannelModeChange<'a> {
         flag: Flag,
     },
     SetKey(&'a str),
-    /// The client need not name the key, and any key will do.
+    /// Removes the channel key. The client does not have to supply the correct key.
     RemoveKey,
     SetLimit(u32),
     RemoveLimit,
-    /// Messages and seconds.
+    /// Sets the flood limit, given as `(messages, seconds)`.
     SetFlood(u16, u16),
     RemoveFlood,
 }
@@ -174,8 +176,9 @@ impl<'a> ChannelModeChange<'a> {
         }
     }
 
-    /// The parameter to display. `-k` has the parameter `*`, because modes of its kind always have
-    /// one (ISUPPORT `CHANMODES`, type B).
+    /// Returns the parameter to show with this change, if it has one.
+    ///
+    /// `-k` is shown with `*`, because type B modes in `CHANMODES` always have a parameter.
     pub fn param(&self) -> Option<Cow<'a, str>> {
         match self {
             Self::Rank { nick: param, .. } | Self::List { mask: param, .. } | Self::SetKey(param) => {
@@ -189,28 +192,29 @@ impl<'a> ChannelModeChange<'a> {
     }
 }
 
-/// The result for one letter of a MODE command.
+/// The result of parsing one letter of a channel MODE command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChannelModeItem<'a> {
     Change(ChannelModeChange<'a>),
-    /// A list letter without a mask, which requests the list. Returned once for each list.
+    /// A request to show a list, made by sending its letter without a mask. Returned at most once per list.
     Query(ListMode),
-    /// `ERR_UNKNOWNMODE` (472). Returned once for each letter.
+    /// An unknown mode letter, to be reported with `ERR_UNKNOWNMODE` (472). Returned at most once per letter.
     Unknown(char),
-    /// The letter needs a parameter, but there is none: `ERR_INVALIDMODEPARAM` (696) with `*`.
+    /// A mode letter whose required parameter is missing, to be reported with `ERR_INVALIDMODEPARAM` (696)
+    /// and `*`.
     MissingParam(char),
-    /// The limit is not a number of at least 1: `ERR_INVALIDMODEPARAM` (696).
+    /// A member limit that is not a positive number, to be reported with `ERR_INVALIDMODEPARAM` (696).
     BadLimit(&'a str),
-    /// The limit on messages is not of the form `5:10`: `ERR_INVALIDMODEPARAM` (696).
+    /// A flood limit that is not of the form `5:10`, to be reported with `ERR_INVALIDMODEPARAM` (696).
     BadFlood(&'a str),
-    /// `ERR_INVALIDKEY` (525).
+    /// An invalid channel key, to be reported with `ERR_INVALIDKEY` (525).
     BadKey(&'a str),
 }
 
-/// Parses the mode string and the parameters of `MODE <channel> <modes> <params…>`.
+/// Parses the mode string and parameters of `MODE <channel> <modes> <params…>`.
 ///
-/// At most `max_with_param` letters take a parameter (`MODES=` in ISUPPORT). Further ones are
-/// ignored, as other servers do. `max_key_bytes` is `KEYLEN`.
+/// At most `max_with_param` modes may have a parameter (`MODES` in ISUPPORT). Any further modes with a
+/// parameter are ignored, as on other servers. `max_key_bytes` is the maximum key length (`KEYLEN`).
 pub fn parse_channel_modes<'a>(
     modes: &str,
     params: &[&'a str],
@@ -226,16 +230,16 @@ pub fn parse_channel_modes<'a>(
             '+' => sign = Sign::Add,
             '-' => sign = Sign::Remove,
             _ => {
-                let wants = param_of(letter, sign);
-                let param = if wants == Takes::None { None } else { params.next() };
-                if param.is_some() || wants == Takes::Required {
+                let requirement = param_of(letter, sign);
+                let param = if requirement == Takes::None { None } else { params.next() };
+                if param.is_some() || requirement == Takes::Required {
                     taken += 1;
                     if taken > max_with_param {
                         continue;
                     }
                 }
                 let item = channel_mode_item(letter, sign, param, max_key_bytes);
-                // Only changes may repeat. Many `b` or unknown letters get a single reply each.
+                // Only changes may be repeated. A repeated list query or error gets a single reply.
                 let repeats = !matches!(item, ChannelModeItem::Change(_)) && items.contains(&item);
                 if !repeats {
                     items.push(item);
@@ -313,15 +317,16 @@ fn channel_mode_item<'a>(
     }
 }
 
-/// The result for one letter of `MODE <own nick> <modes>`.
+/// The result of parsing one letter of `MODE <own nick> <modes>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UserModeItem {
     Change(Sign, UserMode),
-    /// `ERR_UMODEUNKNOWNFLAG` (501). Returned once, however many unknown letters there are.
+    /// An unknown mode letter, to be reported with `ERR_UMODEUNKNOWNFLAG` (501). Only the first unknown
+    /// letter is returned.
     Unknown(char),
 }
 
-/// Parses a user's mode string. If a mode occurs more than once, the last occurrence counts.
+/// Parses a user mode string. If a mode occurs more than once, the last occurrence wins.
 pub fn parse_user_modes(modes: &str) -> Vec<UserModeItem> {
     let mut items: Vec<UserModeItem> = Vec::new();
     let mut sign = Sign::Add;
@@ -340,7 +345,7 @@ pub fn parse_user_modes(modes: &str) -> Vec<UserModeItem> {
     items
 }
 
-/// A change that was made, as clients are shown it.
+/// An applied mode change, in the form in which it is shown to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shown<'a> {
     pub sign: Sign,
@@ -356,22 +361,24 @@ pub struct ModeString {
 }
 
 impl ModeString {
-    /// Number of bytes on the wire, starting at the first sign: `+o-v alice bob`.
+    /// Returns the length of the modes and parameters on the wire, as in `+o-v alice bob`.
     pub fn wire_bytes(&self) -> usize {
         self.modes.len() + self.params.iter().map(|param| 1 + param.len()).sum::<usize>()
     }
 }
 
-/// Formats changes as mode strings: as many as are needed for each to have at most `max_changes`
-/// letters and `max_bytes` bytes (the space after `:source MODE #channel `). Returns no strings if
-/// there are no changes.
+/// Packs mode changes into as many mode strings as needed.
+///
+/// Each string has at most `max_changes` letters and `max_bytes` bytes. `max_bytes` is the space left after
+/// `:source MODE #channel `. Returns an empty vector if there are no changes.
 pub fn format_modes<'a>(
     changes: impl IntoIterator<Item = Shown<'a>>,
     max_changes: usize,
     max_bytes: usize,
 ) -> Vec<ModeString> {
     let mut strings: Vec<ModeString> = Vec::new();
-    let (mut count, mut last_sign) = (0, None);
+    let mut count = 0;
+    let mut last_sign = None;
     for change in changes {
         let param_bytes = change.param.map_or(0, |param| 1 + param.len());
         let starts_new = strings.last().is_none_or(|string| {
@@ -380,7 +387,8 @@ pub fn format_modes<'a>(
         });
         if starts_new {
             strings.push(ModeString::default());
-            (count, last_sign) = (0, None);
+            count = 0;
+            last_sign = None;
         }
         if let Some(string) = strings.last_mut() {
             if last_sign != Some(change.sign) {

@@ -6,21 +6,22 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-/// One history of one shard. A store that came back with another history gets another lineage.
+/// Identifies a stream of events: one lineage (generation) of one shard's log. A store that may have lost
+/// entries continues under a new lineage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
     pub shard: u32,
     pub lineage: u32,
 }
 
-/// The place of an event: its position in its stream, starting at 1.
+/// A message ID, which consists of an event stream and the event's position in it. Positions start at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MsgId {
     pub stream: StreamId,
     pub position: u64,
 }
 
-/// The text is not a message id of this server.
+/// The error returned when a string is not a valid message ID of this server.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error("not a message id of the form <shard>.<lineage>-<position>")]
 pub struct BadMsgId;
@@ -55,7 +56,7 @@ impl FromStr for MsgId {
     }
 }
 
-/// Parses digits without leading zeros, so that each id has only one text.
+/// Parses a decimal number without leading zeros, so that each ID has exactly one text form.
 fn number<N: FromStr>(text: &str) -> Result<N, BadMsgId> {
     let canonical = text.bytes().all(|byte| byte.is_ascii_digit()) && (text == "0" || !text.starts_with('0'));
     if canonical { text.parse().map_err(|_| BadMsgId) } else { Err(BadMsgId) }

@@ -1,31 +1,32 @@
-//! Messages of several lines (IRCv3 draft/multiline), and the one text in which they are stored.
+//! Multiline messages (IRCv3 draft/multiline), and their storage as a single string.
 //!
-//! In that text, LF begins a new line, and CR a further piece of the same line. No IRC line contains either, so clients
-//! get the lines as the sender has composed them.
+//! In the stored string, LF starts a new line, and CR starts another piece of the same line. IRC lines cannot
+//! contain either character, so recipients get the lines exactly as the sender composed them.
 
 use thiserror::Error;
 
-/// Maximum size of a message: its pieces, and a byte for each line break.
+/// Maximum size of a multiline message in bytes, counting one byte for each line break.
 pub const MAX_BYTES: usize = 16_384;
-/// Maximum number of its pieces.
+/// Maximum number of IRC lines in a multiline message.
 pub const MAX_LINES: usize = 200;
 
-/// The tag of a piece that continues the line before it.
+/// The tag that marks an IRC line as a continuation of the previous line, without a line break.
 pub const CONCAT_TAG: &str = "draft/multiline-concat";
 
-/// Whether a stored text was sent as a batch.
+/// Returns whether a stored message text was sent as a multiline batch.
 pub fn is_multiline(text: &str) -> bool {
     memchr::memchr2(b'\n', b'\r', text.as_bytes()).is_some()
 }
 
-/// The text of one IRC line of a message.
+/// The part of a multiline message that is sent in one IRC line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Piece<'a> {
     pub text: &'a str,
     pub continues_line: bool,
 }
 
-/// The pieces of a stored text. Those above `capacity` bytes are split further.
+/// Splits a stored multiline text into the pieces to send as IRC lines. Pieces longer than `capacity` bytes
+/// are split further.
 pub fn pieces(text: &str, capacity: usize) -> impl Iterator<Item = Piece<'_>> {
     let capacity = capacity.max(char::MAX.len_utf8());
     text.split('\n').flat_map(move |line| {
@@ -41,7 +42,7 @@ pub fn pieces(text: &str, capacity: usize) -> impl Iterator<Item = Piece<'_>> {
     })
 }
 
-/// Why a batch is no message. The reply is `FAIL BATCH <code()> <context()…> :<text>`.
+/// An error in a multiline batch. It is sent as `FAIL BATCH <code()> <context()…> :<text>`.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum MultilineError {
     #[error("Nothing was sent: a message has up to {MAX_BYTES} bytes. Send it in parts")]
@@ -74,12 +75,12 @@ impl MultilineError {
     }
 }
 
-/// Collects the pieces that a client sends.
+/// Assembles a multiline message from the lines of a client's batch.
 #[derive(Clone, Debug, Default)]
 pub struct Composition {
     text: String,
     pieces: usize,
-    /// As they count against [`MAX_BYTES`].
+    /// Size of the message so far, as counted against [`MAX_BYTES`].
     bytes: usize,
 }
 
@@ -105,12 +106,12 @@ impl Composition {
         Ok(())
     }
 
-    /// The text to store.
+    /// Returns the assembled message in its stored form. Fails if all its lines are blank.
     pub fn text(&self) -> Result<String, MultilineError> {
         if self.text.bytes().all(|byte| byte == b'\n') {
             return Err(MultilineError::Invalid("the batch has no text"));
         }
-        // A single piece is marked too, so that it is split instead of cut.
+        // A trailing CR marks a single piece as multiline too, so that it is split rather than truncated.
         Ok(if self.pieces == 1 { format!("{}\r", self.text) } else { self.text.clone() })
     }
 }

@@ -1,10 +1,12 @@
-//! Rules for nicks, channel names, user names, hosts and keys.
+//! Validation and formatting of nicks, channel names, usernames, hosts and channel keys.
 
 use std::net::{IpAddr, Ipv6Addr};
 
-/// Whether `nick` is valid: ASCII letters, digits, `-` and ``[]\`_^{|}``, not starting with a digit
-/// or `-`, and at most `max_bytes` long (RFC 2812 section 2.3.1). Otherwise the reply is
-/// `ERR_ERRONEUSNICKNAME` (432).
+/// Returns whether `nick` is a valid nick of at most `max_bytes` bytes (RFC 2812 section 2.3.1).
+///
+/// A nick consists of ASCII letters, digits, `-` and
+/// ``[]\`_^{|}``, and does not start with a digit or `-`. An invalid nick is reported with `ERR_ERRONEUSNICKNAME`
+/// (432).
 pub fn is_nick(nick: &str, max_bytes: usize) -> bool {
     let special = |byte: u8| b"[]\\`_^{|}".contains(&byte);
     let (Some(first), true) = (nick.bytes().next(), nick.len() <= max_bytes) else { return false };
@@ -12,27 +14,27 @@ pub fn is_nick(nick: &str, max_bytes: usize) -> bool {
         && nick.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || special(byte))
 }
 
-/// The nick in `nick!user@host`.
+/// Returns the nick part of `nick!user@host`.
 pub fn nick_of(prefix: &str) -> &str {
     prefix.split_once('!').map_or(prefix, |(nick, _)| nick)
 }
 
-/// Whether `name` is valid for a channel: `#`, then any UTF-8 except commas, control characters
-/// (including BEL), white space of any script, and the wildcards `*` and `?`, which LIST reads as a
-/// mask. At most `max_bytes` long.
+/// Returns whether `name` is a valid channel name of at most `max_bytes` bytes.
+///
+/// The name must start with `#`. It must not contain commas, control characters (including BEL) or Unicode
+/// whitespace. `*` and `?` are also forbidden, because LIST treats them as wildcards.
 pub fn is_channel(name: &str, max_bytes: usize) -> bool {
     let bad = |char: char| matches!(char, ',' | '*' | '?') || char.is_control() || char.is_whitespace();
     name.starts_with('#') && name.len() <= max_bytes && !name.chars().any(bad)
 }
 
-/// Whether the target of a message or a mode is a channel (`CHANTYPES=#`), even one with an invalid
-/// name.
+/// Returns whether `target` refers to a channel, that is, starts with `#`. The name is not validated.
 pub fn names_channel(target: &str) -> bool {
     target.starts_with('#')
 }
 
-/// Splits off the prefix of a `STATUSMSG` target: `@#chan` is for members with that rank or a
-/// higher one.
+/// Splits a `STATUSMSG` target such as `@#chan` into its rank prefix and the channel name. Any other target
+/// is returned unchanged, without a prefix.
 pub fn split_status_target<'a>(target: &'a str, statuses: &str) -> (Option<char>, &'a str) {
     match target.chars().next() {
         Some(status) if statuses.contains(status) && names_channel(&target[status.len_utf8()..]) => {
@@ -42,9 +44,10 @@ pub fn split_status_target<'a>(target: &'a str, statuses: &str) -> (Option<char>
     }
 }
 
-/// The user name to show for what a client gave in USER: `~` (because nobody has verified it), then
-/// its ASCII letters, digits and `-_.`, at most `max_bytes` in all. `~user` if none of them are
-/// left.
+/// Converts the username from a USER command into the form that other users see.
+///
+/// The result starts with `~`, which marks it as unverified. It keeps only ASCII letters, digits and `-_.`,
+/// and has at most `max_bytes` bytes. If no character is left, the result is `~user`.
 pub fn username(given: &str, max_bytes: usize) -> String {
     let capacity = max_bytes.saturating_sub(1);
     let kept: String = given
@@ -55,16 +58,19 @@ pub fn username(given: &str, max_bytes: usize) -> String {
     if kept.is_empty() { "~user".chars().take(max_bytes).collect() } else { format!("~{kept}") }
 }
 
-/// The host to show for an address. An IPv4 address inside IPv6 is written as IPv4. An address with
-/// a leading colon, which would end the parameters, gets a zero before it (`0::1`).
+/// Formats an IP address as an IRC host.
+///
+/// IPv4-mapped IPv6 addresses are written as IPv4. A leading colon would start a trailing parameter, so `::1`
+/// is written as `0::1`.
 pub fn host_of(address: IpAddr) -> String {
     let text = address.to_canonical().to_string();
     if text.starts_with(':') { format!("0{text}") } else { text }
 }
 
-/// The address that stands for all addresses of one client: the IPv4 address, or the /64 network
-/// of an IPv6 address, from which a host may choose any address it likes. Limits per address count
-/// by it.
+/// Returns the key under which an address counts toward per-address limits: the IPv4 address, or the IPv6 /64
+/// network.
+///
+/// IPv6 addresses are grouped because a host can choose any address in its /64.
 pub fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(v6) if !v6.is_loopback() => {
@@ -74,8 +80,10 @@ pub fn network_of(address: IpAddr) -> IpAddr {
     }
 }
 
-/// Whether `key` is valid for a channel: printable ASCII without spaces and commas, not starting
-/// with a colon, and at most `max_bytes` long. Otherwise the reply is `ERR_INVALIDKEY` (525).
+/// Returns whether `key` is a valid channel key of at most `max_bytes` bytes.
+///
+/// A key consists of printable ASCII without spaces or commas, and does not start with a colon. An invalid
+/// key is reported with `ERR_INVALIDKEY` (525).
 pub fn is_key(key: &str, max_bytes: usize) -> bool {
     !key.is_empty()
         && key.len() <= max_bytes
@@ -83,8 +91,8 @@ pub fn is_key(key: &str, max_bytes: usize) -> bool {
         && key.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',')
 }
 
-/// `text` truncated to `max_bytes` at a character boundary, for real names, away and quit reasons,
-/// and topics.
+/// Truncates `text` to at most `max_bytes` bytes at a character boundary. Used for real names, topics, and
+/// away and quit messages.
 pub fn cut(text: &str, max_bytes: usize) -> &str {
     &text[..text.floor_char_boundary(max_bytes)]
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A numeric reply. The constants have the names from the specifications.
+/// An IRC numeric reply code. The constants are named as in the specifications.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Numeric(u16);
 
@@ -47,7 +47,7 @@ macro_rules! numerics {
         pub const ALL: &[Numeric] = &[$($name),*];
 
         impl Numeric {
-            /// The name in the specifications, such as `RPL_WELCOME`.
+            /// Returns the numeric's name from the specifications, such as `RPL_WELCOME`.
             pub const fn name(self) -> &'static str {
                 match self {
                     $($name => stringify!($name),)*
@@ -55,8 +55,8 @@ macro_rules! numerics {
                 }
             }
 
-            /// The text of the last parameter, or its beginning, if it is always the same;
-            /// otherwise empty.
+            /// Returns the fixed text that forms or starts the reply's last parameter. Returns an empty
+            /// string if the numeric has no fixed text.
             pub const fn text(self) -> &'static str {
                 match self {
                     $($name => $text,)*

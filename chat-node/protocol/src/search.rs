@@ -9,22 +9,23 @@ const DEFAULT_RESULTS: usize = 50;
 const MAX_TEXT_BYTES: usize = 256;
 const MAX_PHRASES: usize = 8;
 
-/// The messages that a client looks for.
+/// A parsed SEARCH request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SearchRequest {
-    /// A channel or a nick.
+    /// The channel or nick whose conversation to search, if given.
     pub target: Option<String>,
-    /// A nick or an account.
+    /// The nick or account that must have sent the message, if given.
     pub from: Option<String>,
-    /// Both times are included.
+    /// Earliest message time to include.
     pub after: Option<UnixMillis>,
+    /// Latest message time to include.
     pub before: Option<UnixMillis>,
-    /// Words, and texts that were in quotes. A message must have all.
+    /// The search terms: single words and quoted phrases. A message must contain all of them.
     pub phrases: Vec<String>,
     pub limit: usize,
 }
 
-/// The reply is `FAIL SEARCH INVALID_PARAMS <attribute> :<problem>`.
+/// An error in a SEARCH request. It is sent as `FAIL SEARCH INVALID_PARAMS <attribute> :<problem>`.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{problem}")]
 pub struct SearchError {
@@ -32,7 +33,7 @@ pub struct SearchError {
     problem: String,
 }
 
-/// Parses attributes, which are written as tags are.
+/// Parses the attributes of a SEARCH command, which use the same syntax as message tags.
 pub fn parse(attributes: &str) -> Result<SearchRequest, SearchError> {
     let mut request = SearchRequest { limit: DEFAULT_RESULTS, ..SearchRequest::default() };
     for attribute in attributes.split(';').filter(|attribute| !attribute.is_empty()) {
@@ -70,7 +71,10 @@ pub fn parse(attributes: &str) -> Result<SearchRequest, SearchError> {
     Ok(request)
 }
 
-/// Phones type curly quotes. A quote that is not closed reaches to the end.
+/// Splits search text into words and quoted phrases.
+///
+/// Curly quotes are accepted because phone keyboards insert them. An unclosed quote extends to the end of the
+/// text.
 fn phrases(text: &str) -> Vec<String> {
     let parts = text.split(['"', '“', '”', '„']).zip([false, true].into_iter().cycle());
     let phrases =

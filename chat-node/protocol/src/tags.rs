@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-/// The tags of a line as received, between the `@` and the space.
+/// The unparsed tags of a line: the text between the leading `@` and the first space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tags<'a> {
     raw: &'a str,
 }
 
-/// One tag. `value` is still escaped. A missing value is the same as an empty one.
+/// A single message tag. `value` is still escaped, and is empty if the tag has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tag<'a> {
     pub key: &'a str,
@@ -16,7 +16,7 @@ pub struct Tag<'a> {
 }
 
 impl<'a> Tags<'a> {
-    /// Creates tags from tag data without the `@` and without the space.
+    /// Wraps raw tag data, which must not include the leading `@` or the trailing space.
     pub const fn from_raw(raw: &'a str) -> Self {
         Self { raw }
     }
@@ -29,7 +29,7 @@ impl<'a> Tags<'a> {
         self.raw.is_empty()
     }
 
-    /// The well-formed tags in the order received. Tags with ill-formed keys are skipped.
+    /// Iterates over the tags in the order received, skipping tags with malformed keys.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = Tag<'a>> + use<'a> {
         self.raw.split(';').filter_map(|tag| {
             let (key, value) = tag.split_once('=').unwrap_or((tag, ""));
@@ -37,18 +37,20 @@ impl<'a> Tags<'a> {
         })
     }
 
-    /// The unescaped value of `key`. If the key occurs more than once, the last occurrence counts.
+    /// Returns the unescaped value of the tag `key`. If the key occurs more than once, the last occurrence
+    /// wins.
     pub fn get(&self, key: &str) -> Option<Cow<'a, str>> {
         self.iter().rev().find(|tag| tag.key == key).map(|tag| unescape(tag.value))
     }
 
-    /// The tags that a relayed message keeps: those that start with `+`.
+    /// Iterates over the client-only tags, whose keys start with `+`. Only these tags are relayed with a
+    /// message.
     pub fn client_only(&self) -> impl Iterator<Item = Tag<'a>> + use<'a> {
         self.iter().filter(|tag| tag.key.starts_with('+'))
     }
 
-    /// The client-only tags as tag data for
-    /// [`LineWriter::client_tags`](crate::LineWriter::client_tags). Empty if there are none.
+    /// Returns the client-only tags in wire format, for
+    /// [`LineWriter::client_tags`](crate::LineWriter::client_tags). The result is empty if there are none.
     pub fn client_only_raw(&self) -> String {
         let mut kept = String::new();
         for tag in self.client_only() {
@@ -65,8 +67,9 @@ impl<'a> Tags<'a> {
     }
 }
 
-/// Whether a key has the form `[+][vendor/]name`, where the name has letters, digits and `-`, and
-/// the vendor is a host name.
+/// Returns whether `key` is a valid tag key of the form `[+][vendor/]name`.
+///
+/// The name consists of letters, digits, `-` and `_`. The vendor is a host name.
 pub(crate) fn is_key(key: &str) -> bool {
     let key = key.strip_prefix('+').unwrap_or(key);
     let (vendor, name) = match key.rsplit_once('/') {
@@ -81,7 +84,8 @@ pub(crate) fn is_key(key: &str) -> bool {
     word(name, b"_") && vendor.is_none_or(|vendor| word(vendor, b"._"))
 }
 
-/// Unescapes a value. A lone `\` at the end is dropped; an unknown escape is the character itself.
+/// Unescapes a tag value. A trailing `\` is dropped, and an unknown escape such as `\b` yields the character
+/// after the backslash.
 pub fn unescape(value: &str) -> Cow<'_, str> {
     if !value.contains('\\') {
         return Cow::Borrowed(value);
@@ -105,7 +109,7 @@ pub fn unescape(value: &str) -> Cow<'_, str> {
     Cow::Owned(text)
 }
 
-/// Appends `value` escaped. NUL has no escape and is left out.
+/// Escapes a tag value and appends it to `out`. NUL cannot be escaped and is omitted.
 pub fn escape_into(value: &str, out: &mut Vec<u8>) {
     for byte in value.bytes() {
         match byte {
@@ -120,7 +124,7 @@ pub fn escape_into(value: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// Number of bytes that [`escape_into`] writes.
+/// Returns the number of bytes that [`escape_into`] writes for `value`.
 pub(crate) fn escaped_len(value: &str) -> usize {
     value
         .bytes()

@@ -15,33 +15,35 @@ pub struct UnixMillis(pub u64);
 
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
-/// 9999-12-31T23:59:59.999Z. Later years have more than four digits.
+/// Latest time that can be formatted with a four-digit year: 9999-12-31T23:59:59.999Z.
 const LAST_MS: u64 = 253_402_300_799_999;
 
-/// The text is not a time in the format of server-time.
+/// The error returned when a string is not a valid `server-time` timestamp.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error("not a time of the form YYYY-MM-DDThh:mm:ss.sssZ")]
 pub struct BadTime;
 
 impl UnixMillis {
-    /// Whole seconds since 1970, as in the numerics 317, 329 and 333.
+    /// Returns the Unix time in whole seconds, as used in the numerics 317, 329 and 333.
     pub const fn seconds(self) -> u64 {
         self.0 / 1000
     }
 }
 
-/// Times after the year 9999 are written as its last moment.
+/// Formats the time as a `server-time` timestamp. Later times are clamped to the end of the year 9999.
 impl fmt::Display for UnixMillis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = self.0.min(LAST_MS);
-        // Whole seconds, which jiff adds without 128-bit arithmetic.
+        // Add whole seconds, for which jiff needs no 128-bit arithmetic.
         let time = EPOCH + SignedDuration::from_secs((ms / 1000).cast_signed());
         write!(f, "{time}.{:03}Z", ms % 1000)
     }
 }
 
-/// Accepts any number of decimal places in the seconds, or none; anything finer than a millisecond
-/// is dropped. A leap second (`:60`) is read as the second after it.
+/// Parses a `server-time` timestamp.
+///
+/// The fraction of a second is optional, may have any length, and is truncated to milliseconds. A leap second
+/// (`:60`) is parsed as the following second.
 impl FromStr for UnixMillis {
     type Err = BadTime;
 

@@ -1,29 +1,29 @@
 //! The parameters of WHO, including the fields of WHOX (IRCv3 WHOX).
 
-/// `WHO <mask> [o][%<fields>[,<token>]]`.
+/// A parsed `WHO <mask> [o][%<fields>[,<token>]]` command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WhoRequest<'a> {
-    /// A channel, a nick or a mask. `*` stands for everybody, also if the client sent `0` or
-    /// nothing.
+    /// The channel, nick or mask to look up. It is `*` (all users) if the client sent `0` or no mask.
     pub mask: &'a str,
-    /// With `o`, only the operators of the server.
+    /// Whether to list all matching users, or only server operators (flag `o`).
     pub who: Who,
-    /// If present, the reply is `RPL_WHOSPCRPL` (354); otherwise it is `RPL_WHOREPLY` (352).
+    /// The WHOX options, if the client sent any. They select `RPL_WHOSPCRPL` (354) instead of `RPL_WHOREPLY`
+    /// (352).
     pub whox: Option<Whox<'a>>,
 }
 
-/// The users that a WHO requests.
+/// Which of the matching users a WHO command lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
     Everyone,
     Operators,
 }
 
-/// The requested fields, and the token to send back.
+/// The WHOX options of a WHO command: the requested fields, and a token to echo in the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Whox<'a> {
     fields: u16,
-    /// One to three digits; `0` if the client sent none or something else.
+    /// The token to echo in the reply: one to three digits. It is `0` if the client sent no valid token.
     pub token: &'a str,
 }
 
@@ -34,18 +34,19 @@ pub enum WhoField {
     Token,
     Channel,
     User,
-    /// `255.255.255.255` if the address is not disclosed.
+    /// The user's IP address, or `255.255.255.255` if it is not disclosed.
     Ip,
     Host,
     Server,
     Nick,
     Flags,
-    /// Hops to the server, `0`. Not in the specification, but some clients request it.
+    /// The hop count to the user's server, which is always `0`. It is not in the specification, but some
+    /// clients request it.
     Distance,
     IdleSeconds,
-    /// `0` if there is none.
+    /// The user's account name, or `0` if the user is not signed in.
     Account,
-    /// `n/a`. Supported for the same reason as `Distance`.
+    /// The channel operator level, which is always `n/a`. It is supported because some clients request it.
     OpLevel,
     RealName,
 }
@@ -88,7 +89,7 @@ impl WhoField {
 }
 
 impl Whox<'_> {
-    /// The requested fields in the order of the reply, whatever the order of the request.
+    /// Iterates over the requested fields in reply order, regardless of their order in the request.
     pub fn fields(&self) -> impl Iterator<Item = WhoField> + use<> {
         let fields = self.fields;
         WhoField::ALL.into_iter().filter(move |field| fields & (1 << *field as u8) != 0)
@@ -96,7 +97,7 @@ impl Whox<'_> {
 }
 
 impl<'a> WhoRequest<'a> {
-    /// Parses the parameters. Accepts anything that a client can send.
+    /// Parses the parameters of a WHO command. Parsing never fails: unknown options are ignored.
     pub fn parse(params: &[&'a str]) -> Self {
         let mask = match params.first() {
             None | Some(&("" | "0")) => "*",
@@ -119,8 +120,8 @@ impl<'a> Whox<'a> {
             .into_iter()
             .filter(|field| letters.contains(field.letter()))
             .fold(0, |fields, field| fields | 1 << field as u8);
-        let good = matches!(token.len(), 1..=3) && token.bytes().all(|byte| byte.is_ascii_digit());
-        Self { fields, token: if good { token } else { "0" } }
+        let is_valid = matches!(token.len(), 1..=3) && token.bytes().all(|byte| byte.is_ascii_digit());
+        Self { fields, token: if is_valid { token } else { "0" } }
     }
 }
 

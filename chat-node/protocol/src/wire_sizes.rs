@@ -1,10 +1,10 @@
-//! Sizes in the wire format. Limits that an operator can configure (nick length, channels per
-//! session …) are not here.
+//! Fixed size limits of the IRC wire format. Configurable limits, such as the nick length, are defined
+//! elsewhere.
 
 /// Maximum length of a message without its tags, including CR LF (RFC 2812 section 2.3).
 pub const BODY_BYTES: usize = 512;
 
-/// [`BODY_BYTES`] without the CR LF.
+/// Maximum length of a message without its tags and without the final CR LF.
 pub const BODY_TEXT_BYTES: usize = BODY_BYTES - 2;
 
 /// Maximum length of the tag section in a line from the server: `@`, the server's data, `;`, the
@@ -27,9 +27,9 @@ pub const PARAMS: usize = 15;
 /// ignored.
 pub const LABEL_BYTES: usize = 64;
 
-/// Maximum length of a mask (`nick!user@host` with wildcards) in a list.
+/// Maximum length of a mask (`nick!user@host` with wildcards) in a ban, exception or invite list.
 pub const MASK_BYTES: usize = 192;
 
-/// Maximum number of tokens in one `RPL_ISUPPORT` line. With the client's name and the text, the
-/// line stays within [`PARAMS`].
+/// Maximum number of tokens in one `RPL_ISUPPORT` line. Together with the client's nick and the trailing
+/// text, this gives [`MAX_PARAMS`] parameters.
 pub const ISUPPORT_TOKENS_PER_LINE: usize = 13;

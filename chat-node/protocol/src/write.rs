@@ -1,5 +1,4 @@
-//! Writes lines to clients. Whatever the texts contain, the result is one well-formed line within
-//! the limits.
+//! Writes IRC lines to clients. For any input, the result is one well-formed line within the size limits.
 
 use std::fmt;
 
@@ -7,20 +6,20 @@ use crate::numeric::Numeric;
 use crate::tags;
 use crate::wire_sizes;
 
-/// The sender of a line.
+/// The source of an IRC line, which is written after the leading `:`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source<'a> {
     Server(&'a str),
-    /// `nick!user@host`.
+    /// A user, given as `nick!user@host`.
     User(&'a str),
 }
 
-/// Appends one line to a buffer: tags, then source, command and parameters, then
+/// Appends one IRC line to a buffer. Add the tags first, then the command and its parameters, and end with
 /// [`finish`](BodyWriter::finish).
 ///
-/// The body never exceeds [`wire_sizes::BODY_BYTES`]: text that does not fit is truncated at a
-/// character boundary. The line never contains a CR, LF or NUL except its own CR LF. In the last
-/// parameter they become spaces, elsewhere `_`.
+/// The body never exceeds [`wire_sizes::MAX_BODY_BYTES`]: text that does not fit is truncated at a
+/// character boundary. CR, LF and NUL in the input are replaced with a space in the trailing parameter, and
+/// with `_` in the rest of the body.
 ///
 /// ```
 /// # use chat_protocol::{LineWriter, Source};
@@ -40,7 +39,7 @@ pub struct LineWriter<'b> {
     client_tag_bytes: usize,
 }
 
-/// The second half of a [`LineWriter`], which writes the parameters.
+/// Writes the parameters of a line, after [`LineWriter`] has written the tags and the command.
 #[derive(Debug)]
 #[must_use = "call finish() or trailing() to end the line"]
 pub struct BodyWriter<'b> {
@@ -56,9 +55,10 @@ impl<'b> LineWriter<'b> {
         Self { out, server_tag_bytes: 0, client_tag_bytes: 0 }
     }
 
-    /// Adds a tag of the server. `value` is unescaped; if it is empty, the tag has no value. A tag
-    /// with an ill-formed key, or past [`wire_sizes::SERVER_TAG_DATA_BYTES`], is left out as a
-    /// whole.
+    /// Adds a server tag, escaping `value`. An empty `value` produces a tag without a value.
+    ///
+    /// The tag is omitted if its key is malformed, or if it would exceed
+    /// [`wire_sizes::MAX_SERVER_TAG_DATA_BYTES`].
     pub fn tag(mut self, key: &str, value: &str) -> Self {
         let value_bytes = if value.is_empty() { 0 } else { 1 + tags::escaped_len(value) };
         let separator = usize::from(self.server_tag_bytes > 0);
@@ -76,7 +76,7 @@ impl<'b> LineWriter<'b> {
         self
     }
 
-    /// Adds a tag if there is a value for it.
+    /// Adds a server tag if `value` is `Some`.
     pub fn tag_if_some(self, key: &str, value: Option<&str>) -> Self {
         match value {
             Some(value) => self.tag(key, value),
@@ -85,15 +85,15 @@ impl<'b> LineWriter<'b> {
     }
 
     /// Adds the client-only tags of a relayed message, as returned by
-    /// [`Tags::client_only_raw`](crate::Tags::client_only_raw). Call this once, after adding the
-    /// server's tags. Data that is too long or not tag data is left out as a whole.
+    /// [`Tags::client_only_raw`](crate::Tags::client_only_raw).
+    ///
+    /// Call this once, after adding the server tags. If `raw` is too long or malformed, it is omitted
+    /// entirely.
     pub fn client_tags(mut self, raw: &str) -> Self {
-        let is_data = !raw.bytes().any(|byte| matches!(byte, 0 | b'\r' | b'\n' | b' '));
-        if raw.is_empty()
-            || raw.len() > wire_sizes::CLIENT_TAG_DATA_BYTES
-            || !is_data
-            || self.client_tag_bytes > 0
-        {
+        let has_forbidden_byte = raw.bytes().any(|byte| matches!(byte, 0 | b'\r' | b'\n' | b' '));
+        let is_too_long = raw.len() > wire_sizes::CLIENT_TAG_DATA_BYTES;
+        let has_client_tags = self.client_tag_bytes > 0;
+        if raw.is_empty() || is_too_long || has_forbidden_byte || has_client_tags {
             return self;
         }
         self.tag_separator();
@@ -102,7 +102,7 @@ impl<'b> LineWriter<'b> {
         self
     }
 
-    /// Ends the tags, and writes the source and the command.
+    /// Ends the tag section, and writes the source and the command.
     pub fn command(self, source: Source<'_>, verb: &str) -> BodyWriter<'b> {
         let mut body = self.body();
         body.out.push(b':');
@@ -113,14 +113,15 @@ impl<'b> LineWriter<'b> {
         body
     }
 
-    /// Ends the tags, and writes a command without a source, as in `PING` and `ERROR`.
+    /// Ends the tag section, and writes a command without a source, such as `PING` or `ERROR`.
     pub fn bare_command(self, verb: &str) -> BodyWriter<'b> {
         let mut body = self.body();
         body.middle(verb);
         body
     }
 
-    /// Ends the tags, and writes a numeric reply up to the client's name (`*` before it has one).
+    /// Ends the tag section, and starts a numeric reply addressed to `client`. An empty `client` is written
+    /// as `*`.
     pub fn numeric(self, server: &str, numeric: Numeric, client: &str) -> BodyWriter<'b> {
         self.command(Source::Server(server), numeric.digits().as_str()).param(client)
     }
@@ -140,9 +141,10 @@ impl<'b> LineWriter<'b> {
 }
 
 impl BodyWriter<'_> {
-    /// Adds a parameter that is one word. An empty one is written as `*`. A leading colon or a
-    /// space, which would change the parameters after it, is written as `_`. Parameters beyond
-    /// [`wire_sizes::PARAMS`] are left out.
+    /// Adds a middle (single-word) parameter.
+    ///
+    /// An empty parameter is written as `*`. Spaces and a leading colon would break parsing, so they are
+    /// replaced with `_`. Parameters beyond [`wire_sizes::MAX_PARAMS`] are omitted.
     pub fn param(mut self, text: &str) -> Self {
         if self.params == wire_sizes::PARAMS || self.capacity() < 2 {
             return self;
@@ -160,7 +162,7 @@ impl BodyWriter<'_> {
         self
     }
 
-    /// Adds a parameter from a value that can be displayed, such as a number.
+    /// Adds a parameter formatted with `Display`, such as a number.
     pub fn param_display(self, value: impl fmt::Display) -> Self {
         self.param(&value.to_string())
     }
@@ -170,7 +172,7 @@ impl BodyWriter<'_> {
         texts.into_iter().fold(self, Self::param)
     }
 
-    /// Adds the last parameter, which may be empty and may contain spaces, and ends the line.
+    /// Adds the trailing parameter, which may be empty or contain spaces, and ends the line.
     pub fn trailing(self, text: &str) {
         if self.params < wire_sizes::PARAMS && self.capacity() >= 2 {
             self.out.extend_from_slice(b" :");
@@ -180,7 +182,7 @@ impl BodyWriter<'_> {
         self.finish();
     }
 
-    /// Ends the line.
+    /// Ends the line with CR LF.
     pub fn finish(self) {
         self.out.extend_from_slice(b"\r\n");
     }
@@ -195,15 +197,19 @@ impl BodyWriter<'_> {
     }
 }
 
-/// Replaces bytes of a text. Both `replaced` and `by` are ASCII, so the text stays UTF-8.
-fn push_replacing(out: &mut Vec<u8>, text: &str, replaced: impl Fn(u8) -> bool, by: u8) {
-    // No search comes first: a loop without an early exit is vectorised.
-    out.extend(text.bytes().map(|byte| if replaced(byte) { by } else { byte }));
+/// Appends `text` to `out`, substituting `replacement` for each byte that `should_replace` selects.
+///
+/// Only ASCII bytes may be selected or substituted, so that the output stays valid UTF-8.
+fn push_replacing(out: &mut Vec<u8>, text: &str, should_replace: impl Fn(u8) -> bool, replacement: u8) {
+    // Do not search for a match first: a loop without an early exit can be vectorized.
+    out.extend(text.bytes().map(|byte| if should_replace(byte) { replacement } else { byte }));
 }
 
-/// Packs words into texts of at most `capacity` bytes, with one space between words: the lines of
-/// NAMES or `CAP LS`, or the channels in a WHOIS. A word longer than `capacity` gets a text of its
-/// own, and is truncated when it is written. Returns no texts if there are no words.
+/// Joins words with spaces into strings of at most `capacity` bytes, for replies such as NAMES, WHOIS and
+/// `CAP LS`.
+///
+/// A word longer than `capacity` gets its own string, which is truncated when it is written. Returns an empty
+/// vector if there are no words.
 pub fn pack_words(words: impl IntoIterator<Item: AsRef<str>>, capacity: usize) -> Vec<String> {
     let mut texts: Vec<String> = Vec::new();
     for word in words {
@@ -219,7 +225,7 @@ pub fn pack_words(words: impl IntoIterator<Item: AsRef<str>>, capacity: usize) -
     texts
 }
 
-/// The three kinds of a standard reply (IRCv3 standard-replies).
+/// The type of an IRCv3 standard reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply {
     Fail,
@@ -238,9 +244,10 @@ impl Reply {
 }
 
 impl<'b> LineWriter<'b> {
-    /// Ends the tags, and writes a complete standard reply:
-    /// `FAIL <command> <code> <context…> :<text>`. `command` is `*` if the reply answers no
-    /// command.
+    /// Ends the tag section, and writes a complete standard reply such as
+    /// `FAIL <command> <code> <context…> :<text>`.
+    ///
+    /// Pass `*` as `command` if the reply does not relate to a command.
     pub fn standard_reply<'c>(
         self,
         server: &str,

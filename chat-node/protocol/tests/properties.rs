@@ -8,7 +8,7 @@ use chat_protocol::{
 };
 use proptest::prelude::*;
 
-/// Random bytes, in which those with a meaning in lines are more frequent.
+/// Generates random bytes, biased toward characters that are significant in IRC lines.
 fn line_bytes() -> impl Strategy<Value = Vec<u8>> {
     let byte = prop_oneof![
         4 => prop::sample::select(b"@:; =+\\!*?,#-<>%\r\n\0aAzZ09".to_vec()),
@@ -17,13 +17,13 @@ fn line_bytes() -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(byte, 0..200)
 }
 
-/// Text with wildcards, escapes and a two-byte character, short enough to try every match.
+/// Generates a string from `alphabet` that is short enough for exhaustive matching.
 fn small_text(alphabet: &'static str) -> impl Strategy<Value = String> {
     let chars: Vec<char> = alphabet.chars().collect();
     prop::collection::vec(prop::sample::select(chars), 0..9).prop_map(|chars| chars.into_iter().collect())
 }
 
-/// The definition of a match: tries every way.
+/// Reference implementation of glob matching, which tries every possibility.
 fn naive_glob(pattern: &[char], text: &[char]) -> bool {
     match pattern {
         [] => text.is_empty(),

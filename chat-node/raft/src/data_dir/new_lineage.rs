@@ -1,7 +1,8 @@
-//! A new lineage at each start of a member that votes alone.
+//! Starts a new lineage whenever a member starts as the only voter of a shard.
 //!
-//! Nobody can tell such a member that its disk was restored from a backup. It would number new
-//! events like the lost ones, and clients that had seen those would be told that they missed
+//! A lineage identifies the history of a log, and changes when entries may have been lost. No other voter can
+//! tell a sole voter that its disk was restored from a backup. Without a new lineage, the member would reuse
+//! the positions of lost events, and clients that had seen those events would be told that they missed
 //! nothing.
 
 use chat_entry::{
@@ -18,26 +19,29 @@ use crate::{
 };
 
 impl DataDir {
-    /// Begins a new lineage of every shard in which this member is the only voter.
+    /// Starts a new lineage (log generation) in every shard in which this member is the only voter.
     ///
-    /// Writes what the member would write if it was elected and ended after its first entry. Nobody
-    /// else can be elected: every membership that may follow needs this member's vote first. After
-    /// an error, the data directory has to be opened again.
+    /// Writes the vote and the first entry that the member would write after winning an election. This is
+    /// safe because no other member can be elected: every later membership needs this member's vote first.
+    ///
+    /// After an error, the data directory must be reopened.
     pub fn begin_lineages(&mut self, now_ms: u64) -> Result<(), DataDirError> {
         let member = self.identity.member.0;
         let mut batch = WalBatch::default();
         for group in 0..=self.identity.shards {
-            let newest = self.memberships(group).next();
-            if !newest.is_some_and(|membership| membership.voter_ids().eq([member])) {
+            let latest_membership = self.memberships(group).next();
+            let is_sole_voter =
+                latest_membership.is_some_and(|membership| membership.voter_ids().eq([member]));
+            if !is_sole_voter {
                 continue;
             }
             let proposal = Proposal::begins_lineage(self.last_lineage(group).next(now_ms));
             let payload = ShardEntry::encode_proposals(&[proposal]).into();
             let log = &mut self.logs[usize::from(group)];
             let last = log.last();
-            let voted = log.vote.map_or(0, |vote| vote.leader_id.term);
+            let voted_term = log.vote.map_or(0, |vote| vote.leader_id.term);
             // Learners may hold entries of the last term that this disk does not have.
-            let next_term = voted.max(last.as_ref().map_or(0, term)) + 1;
+            let next_term = voted_term.max(last.as_ref().map_or(0, term)) + 1;
             let vote = Vote::new_committed(next_term, member);
             let log_id = log_id(next_term, last.map_or(0, |last| last.index + 1));
             let entry = Entry { log_id, payload: EntryPayload::Normal(Batch { time_ms: now_ms, payload }) };
@@ -46,12 +50,12 @@ impl DataDir {
             log.vote = Some(vote);
             log.push(entry);
         }
-        // The node must start on a full disk too, where it waits for space.
+        // Use the reserved space: the node must start even on a full disk, and then waits for free space.
         self.write(&mut batch, Space::Reserved)
     }
 
     fn last_lineage(&self, group: u16) -> Lineage {
-        let begun = |entry: &Entry| match &entry.payload {
+        let started_lineage = |entry: &Entry| match &entry.payload {
             EntryPayload::Normal(batch) if batch.payload.len() <= MAX_LINEAGE_BYTES => {
                 let decoded = ShardEntry::decode_proposals(Index(0), 0, &batch.payload).ok()?;
                 lineage_begun(&decoded.proposals)
@@ -60,6 +64,6 @@ impl DataDir {
         };
         let snapshot = self.snapshots[usize::from(group)].as_ref();
         let stored = snapshot.map_or(self.identity.lineage, |(snapshot, _)| snapshot.meta.lineage);
-        self.logs[usize::from(group)].entries.iter().filter_map(begun).fold(stored, Lineage::max)
+        self.logs[usize::from(group)].entries.iter().filter_map(started_lineage).fold(stored, Lineage::max)
     }
 }

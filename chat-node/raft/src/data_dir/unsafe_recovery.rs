@@ -1,6 +1,7 @@
-//! Startup after an unsafe recovery was requested: the member continues the room as a new cluster
-//! with the data that it holds. The request is persisted before; a start that is interrupted is
-//! completed by the next one.
+//! Performs a requested unsafe recovery at startup: the member continues the room as a new cluster, with the
+//! data that it has.
+//!
+//! The request is persisted before the restart. If the recovery is interrupted, the next start completes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,16 +23,19 @@ use crate::{
     types::{Batch, Entry, LogId, Membership, Payload, PeerNode},
 };
 
-/// Finds a consistent cut: given the newest snapshots of the shards and the entries behind them in
-/// order, returns the last entry to keep of each shard. The shards' logs lost their ends
-/// independently, so their remaining entries may refer to lost ones. Returns the reason if there is
-/// no such cut.
+/// A function that finds a consistent cut: the last entry to keep in each shard.
+///
+/// The shards' logs may have lost their tails independently, so a remaining entry may refer to a lost entry
+/// of another shard. The arguments are the latest snapshots and, in order, the entries that follow them. The
+/// error says why no consistent cut exists.
 pub type ConsistentCut = dyn Fn(Snapshots, &[StoredEntry]) -> Result<Vec<Index>, String> + Send + Sync;
 
 impl DataDir {
-    /// Carries out the persisted unsafe recovery, if there is one: makes this member the only voter
-    /// of every group, and commits all entries of its logs, whether they were committed or not. A
-    /// new lineage separates the lost entries from those that take their places.
+    /// Performs the unsafe recovery that is recorded in the data directory, if there is one.
+    ///
+    /// Makes this member the only voter of every Raft group, and marks all remaining entries as committed.
+    /// Also starts a new lineage (log generation), so that new entries are not mistaken for lost entries with
+    /// the same index.
     pub fn apply_unsafe_recovery(
         &mut self,
         me: &PeerNode,
@@ -52,13 +56,12 @@ impl DataDir {
             EntryPayload::Normal(new_lineage),
             EntryPayload::Membership(membership.expect("the one voter is a node of it")),
         ];
-        if self.logs.iter().all(|log| count_written(log, &recovery_entries) == 0)
-            && let Err(reason) = self.truncate_to_consistent_cut(consistent_cut)?
-        {
+        let is_first_attempt = self.logs.iter().all(|log| count_written(log, &recovery_entries) == 0);
+        if is_first_attempt && let Err(reason) = self.truncate_to_consistent_cut(consistent_cut)? {
             tracing::error!(
                 reason,
-                "this member cannot recover the room and stays as it was. Start the unsafe recovery on another \
-                 member"
+                "cannot recover the room from this member, whose data is unchanged. Start the unsafe recovery on \
+                 another member"
             );
             self.identity.successor = None;
             return Ok(self.identity.write(&*self.disk)?);
@@ -66,7 +69,7 @@ impl DataDir {
         let mut batch = WalBatch::default();
         let mut logs = self.logs.clone();
         for (group, log) in (0..).zip(&mut logs) {
-            // An earlier attempt may have written some of them already.
+            // An interrupted attempt may already have written some of the recovery entries.
             for payload in &recovery_entries[count_written(log, &recovery_entries)..] {
                 let last = log.last();
                 let next = log_id(last.as_ref().map_or(0, term), last.map_or(0, |last| last.index + 1));
@@ -90,8 +93,9 @@ impl DataDir {
         Ok(())
     }
 
-    /// Drops entries that are not part of the consistent cut. The inner error is the reason why
-    /// there is no such cut.
+    /// Truncates the shards' logs so that no entry refers to a lost entry.
+    ///
+    /// The outer error is a storage failure. The inner error says why no consistent cut exists.
     fn truncate_to_consistent_cut(
         &mut self,
         consistent_cut: &ConsistentCut,
@@ -99,40 +103,45 @@ impl DataDir {
         let shards = self.identity.shards;
         let entries = (0..=shards).flat_map(|group| self.uncovered_entries(group)).map(|(_, entry)| entry);
         let snapshots = load_snapshots(&self.store, shards)?;
-        let ends = match consistent_cut(snapshots, &entries.collect::<Vec<_>>()) {
-            Ok(ends) => ends,
+        let last_indexes = match consistent_cut(snapshots, &entries.collect::<Vec<_>>()) {
+            Ok(last_indexes) => last_indexes,
             Err(reason) => return Ok(Err(reason)),
         };
         let mut batch = WalBatch::default();
-        let mut kept = Vec::new();
-        for (group, end) in (0..=shards).zip(ends) {
+        let mut truncations = Vec::new();
+        for (group, last_index) in (0..=shards).zip(last_indexes) {
             let dropped: Vec<_> =
-                self.uncovered_entries(group).filter(|(_, entry)| entry.index > end).collect();
-            let Some((first, _)) = dropped.first() else { continue };
-            tracing::warn!(shard = group, entries = dropped.len(), "dropped entries that refer to lost ones");
+                self.uncovered_entries(group).filter(|(_, entry)| entry.index > last_index).collect();
+            let Some((first_dropped, _)) = dropped.first() else { continue };
+            tracing::warn!(
+                shard = group,
+                entries = dropped.len(),
+                "dropped log entries that refer to lost entries"
+            );
             let log = &self.logs[usize::from(group)];
-            let before = log.entries.iter().map(|entry| entry.log_id).take_while(|id| id.index < first.index);
-            let last = before.last().or(log.purged);
-            Record::Truncate(last).write(group, &mut batch);
-            kept.push((group, last));
+            let retained =
+                log.entries.iter().map(|entry| entry.log_id).take_while(|id| id.index < first_dropped.index);
+            let last_retained = retained.last().or(log.purged);
+            Record::Truncate(last_retained).write(group, &mut batch);
+            truncations.push((group, last_retained));
         }
         self.write(&mut batch, Space::Ordinary)?;
-        for (group, last) in kept {
-            self.logs[usize::from(group)].truncate(last);
+        for (group, last_retained) in truncations {
+            self.logs[usize::from(group)].truncate(last_retained);
         }
         Ok(Ok(()))
     }
 
-    /// Entries of a shard that no snapshot covers, with their log ids.
+    /// Returns the data entries that follow the shard's latest snapshot, with their Raft log IDs.
     fn uncovered_entries(&self, group: u16) -> impl Iterator<Item = (LogId, StoredEntry)> + '_ {
         let snapshot = self.snapshots[usize::from(group)].as_ref();
         let covered = snapshot.map(|(_, place)| place.last.index);
         let mut index = snapshot.map_or(Index(0), |(snapshot, _)| snapshot.meta.index);
-        let behind = self.logs[usize::from(group)]
+        let after_snapshot = self.logs[usize::from(group)]
             .entries
             .iter()
             .filter(move |entry| covered.is_none_or(|covered| entry.log_id.index > covered));
-        behind.filter_map(move |entry| {
+        after_snapshot.filter_map(move |entry| {
             let EntryPayload::Normal(Batch { time_ms, payload }) = &entry.payload else { return None };
             index = Index(index.0 + 1);
             let stored =
@@ -142,7 +151,7 @@ impl DataDir {
     }
 }
 
-/// How many of the recovery entries are at the end of the log already.
+/// Returns how many of `recovery_entries` are already at the end of `log`.
 fn count_written(log: &InMemoryLog, recovery_entries: &[Payload]) -> usize {
     let ends_with = |count: &usize| {
         let last = log.entries.iter().rev().take(*count).map(|entry| &entry.payload);
@@ -151,7 +160,7 @@ fn count_written(log: &InMemoryLog, recovery_entries: &[Payload]) -> usize {
     (1..=recovery_entries.len()).rev().find(ends_with).unwrap_or(0)
 }
 
-/// Loads the newest snapshot of each shard, with the chunks that a start needs.
+/// Loads the latest snapshot of each shard, with the chunks that are needed at startup.
 pub fn load_snapshots(store: &SnapshotStore, shards: u16) -> Result<Snapshots, SnapshotError> {
     let mut snapshots = Snapshots::default();
     for shard in (0..=shards).map(ShardId) {

@@ -1,4 +1,5 @@
-//! Tells the room of this node: asks to join, and keeps its description in the membership up to date.
+//! Announces this node to the room: requests to join, and keeps the node's details in the Raft membership up
+//! to date.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -14,23 +15,24 @@ use crate::{
     peers::{CallError, Peers},
 };
 
-/// Longest time for which a starting node waits for the room to record its new address.
+/// Maximum time that a starting node waits for its new address to appear in the Raft membership.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 const RECORD_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval at which a member announces its address to the room.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
-/// Time for a node to answer a request to join.
+/// Timeout for one request to another node, such as a join request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const PARALLEL_REQUESTS: usize = 4;
 
-/// Why no node admitted this one.
+/// The reason why a request to join the room failed.
 pub(super) enum JoinError {
     Removed,
-    /// The reason that a node gave; empty if none did.
+    /// No node accepted the request. Contains the rejection reason or the last error, and is empty if no node
+    /// responded.
     NotAdmitted(String),
 }
 
-/// Asks the nodes at all addresses until one admits this node.
+/// Sends a join request to the nodes at `addresses` until one of them accepts it.
 pub(super) async fn request_join(
     peers: &Peers,
     addresses: &[String],
@@ -39,9 +41,10 @@ pub(super) async fn request_join(
     let request = encode(&Request::Announce(announcement.clone()));
     let (mut refusal, mut last_error) = (None, String::new());
     for address in addresses {
-        // The nearest node behind a name may be waiting to join as well.
+        // Try every node that the name resolves to, because the first one may also be waiting to join.
         let nodes = stream::iter(peers.nodes_behind(address).await);
-        // In tasks, so that the first welcome breaks off no handshake, about which the other node would warn.
+        // Spawn each request, so that returning early does not abort a handshake. The other node would log a
+        // warning about an aborted handshake.
         let ask = |node| tokio::spawn(ask_to_join(peers.clone(), node, request.clone()));
         let mut answers = nodes.map(ask).buffer_unordered(PARALLEL_REQUESTS);
         while let Some(answer) = answers.next().await {
@@ -59,7 +62,7 @@ pub(super) async fn request_join(
 }
 
 async fn ask_to_join(peers: Peers, mut address: String, request: Bytes) -> Option<Answer> {
-    // A node that is not the leader names the leader's address, which may be outdated.
+    // A follower redirects to the leader's address, which may be outdated.
     for _ in 0..3 {
         match peers.ask(&address, request.clone(), ANSWER_TIMEOUT).await {
             Ok((_, body)) => match decode(&body).unwrap_or_else(Answer::Failed) {
@@ -73,7 +76,8 @@ async fn ask_to_join(peers: Peers, mut address: String, request: Bytes) -> Optio
     None
 }
 
-/// Announces this node's description, so that the room's membership stays up to date.
+/// Periodically sends this node's details, such as its address, to the leader of the directory shard. This
+/// keeps the Raft membership up to date.
 pub(super) struct Announcer {
     pub(super) node: Arc<Node>,
     pub(super) peers: Vec<String>,
@@ -106,7 +110,10 @@ impl Announcer {
         Ok(())
     }
 
-    /// Uses the connection to the directory's leader, which saves a lookup and a handshake each time.
+    /// Sends the announcement to the leader of the directory shard. Returns `None` unless the leader accepts
+    /// it.
+    ///
+    /// Reuses the existing connection, which saves a DNS lookup and a handshake.
     async fn announce_to_leader(&self, announcement: &Announcement) -> Option<Welcome> {
         let leader = self.node.directory().leader().filter(|leader| *leader != self.node.me.0)?;
         match self.node.ask(MemberId(leader), &Request::Announce(announcement.clone()), RETRY_INTERVAL).await
@@ -116,8 +123,10 @@ impl Announcer {
         }
     }
 
-    /// Waits until the room has this node's address. The next node of a rollout stops when this one serves; if both
-    /// had moved unrecorded, only the leader would know where they are.
+    /// Waits until the Raft membership contains this node's current address, or a timeout expires.
+    ///
+    /// In a rollout, the next node stops as soon as this node is ready. If neither node's new address were
+    /// recorded, only the leader could reach them.
     pub(super) async fn wait_until_recorded(&self) {
         let is_recorded = || {
             let metrics = self.node.directory().metrics();
@@ -127,16 +136,18 @@ impl Announcer {
         };
         let announcing = async {
             while !is_recorded() {
-                // The room may have had no leader at the first announcement. A refusal is handled by the next one.
+                // Retry, because the room may have had no leader at the first announcement. A rejection is
+                // handled by the next periodic announcement.
                 let _ = self.announce().await;
                 time::sleep(RECORD_INTERVAL).await;
             }
         };
-        // A room whose disks are full records nothing, and its history is still to be read.
+        // Continue after a timeout: a room with full disks cannot record the address, but must still serve
+        // its history.
         let _ = time::timeout(RECORD_TIMEOUT, announcing).await;
     }
 
-    /// Addresses where a node of the room may be.
+    /// Returns the addresses of the other members, followed by the configured peer addresses.
     fn addresses(&self) -> Vec<String> {
         let mut addresses: Vec<_> = self.node.members().into_values().map(|member| member.address).collect();
         addresses.retain(|address| *address != self.node.settings.node.address);
@@ -144,7 +155,7 @@ impl Announcer {
         addresses
     }
 
-    /// Contacts every known address once.
+    /// Connects once to every known peer address, to learn which cluster each peer belongs to.
     pub(super) async fn contact_all_peers(&self) {
         let names = self.addresses();
         let nodes = join_all(names.iter().map(|name| self.node.peers.nodes_behind(name))).await;
@@ -156,7 +167,7 @@ impl Announcer {
         join_all(addresses.into_iter().map(ask)).await;
     }
 
-    /// Announces this node for as long as it serves. Returns why it has to stop.
+    /// Announces this node periodically until the node must stop. Returns the reason for stopping.
     pub(super) async fn run(self) -> String {
         loop {
             self.node.timer.every(ANNOUNCE_INTERVAL).await;

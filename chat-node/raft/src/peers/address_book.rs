@@ -1,4 +1,4 @@
-//! The addresses of members: configured ones, and those at which a member was observed.
+//! Stores the configured and the observed addresses of each member.
 
 use std::{collections::BTreeMap, net::IpAddr, net::SocketAddr};
 
@@ -6,9 +6,9 @@ use chat_entry::ids::MemberId;
 
 /// Maximum number of configured addresses per member.
 const CONFIGURED_LIMIT: usize = 16;
-/// Maximum number of observed addresses per member.
+/// Maximum number of addresses remembered per member from past connections.
 const OBSERVED_LIMIT: usize = 4;
-/// Maximum number of members without a configured address.
+/// Maximum number of members that are tracked without having a configured address.
 const UNCONFIGURED_LIMIT: usize = 256;
 
 #[derive(Default)]
@@ -19,7 +19,7 @@ pub(super) struct AddressBook {
 #[derive(Default)]
 struct Addresses {
     configured: Vec<String>,
-    /// Most recent first.
+    /// Addresses learned from connections to or from the member, most recent first.
     observed: Vec<String>,
 }
 
@@ -37,15 +37,16 @@ impl AddressBook {
         self.members.remove(&member);
     }
 
-    /// Records a connection from a member: it came from `from`, and the member says that it is
-    /// reached at `advertise`. The member may have moved while names still resolve to its old
-    /// address.
+    /// Records the addresses learned from an inbound connection of `member`: its advertised address and its
+    /// source IP.
+    ///
+    /// The source IP is needed because DNS may still return the old address of a member that has moved.
     pub(super) fn record_inbound(&mut self, member: MemberId, advertise: &str, from: IpAddr) {
         let is_unconfigured = |addresses: &Addresses| addresses.configured.is_empty();
-        if !self.members.contains_key(&member)
-            && self.members.values().filter(|addresses| is_unconfigured(addresses)).count()
-                >= UNCONFIGURED_LIMIT
-        {
+        let unconfigured_count =
+            || self.members.values().filter(|addresses| is_unconfigured(addresses)).count();
+        let is_new_member = !self.members.contains_key(&member);
+        if is_new_member && unconfigured_count() >= UNCONFIGURED_LIMIT {
             return;
         }
         self.members.entry(member).or_default().add_observed(advertise.to_owned());
@@ -55,14 +56,15 @@ impl AddressBook {
         }
     }
 
-    /// Records that a member answered at this address.
+    /// Records that `member` was reached at `address`. Does nothing if the member is unknown.
     pub(super) fn record_connected(&mut self, member: MemberId, address: String) {
         if let Some(addresses) = self.members.get_mut(&member) {
             addresses.add_observed(address);
         }
     }
 
-    /// The addresses to try, best first: recently observed ones come before configured ones.
+    /// Returns the addresses of `member` in dialing order: recently observed addresses first, then configured
+    /// ones.
     pub(super) fn addresses(&self, member: MemberId) -> Vec<String> {
         let Some(Addresses { configured, observed }) = self.members.get(&member) else { return Vec::new() };
         let configured = configured.iter().filter(|address| !observed.contains(address));

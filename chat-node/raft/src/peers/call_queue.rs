@@ -1,5 +1,5 @@
-//! The calls to one member: those that wait to be sent, those that wait for an answer, and the
-//! backoff before the member is dialed again.
+//! Tracks the calls to one member: unsent requests, requests that await a response, and the reconnect
+//! backoff.
 
 use std::{
     collections::BTreeMap,
@@ -26,12 +26,12 @@ pub(super) struct CallQueue {
     state: Mutex<State>,
     signal: Notify,
     options: Arc<PeerOptions>,
-    /// Makes the backoff differ from that of other queues.
+    /// Seed for the backoff jitter, so that different queues do not retry at the same time.
     jitter_seed: u64,
 }
 
 struct State {
-    /// The number of the latest call.
+    /// The sequence number of the most recent call.
     latest: u64,
     queued: BTreeMap<u64, Queued>,
     queued_bytes: usize,
@@ -39,7 +39,7 @@ struct State {
     phase: Phase,
     /// Number of consecutive failures to connect.
     tries: u32,
-    /// The reason that was logged last for why the member is unreachable.
+    /// The most recently logged connection error, kept to avoid logging the same error repeatedly.
     last_logged: Option<String>,
     close_reason: Option<String>,
 }
@@ -50,15 +50,16 @@ struct Queued {
 }
 
 enum Phase {
-    /// The next call dials the member.
+    /// There is no connection. The next call dials the member.
     Idle,
-    /// The member is being dialed, or connected.
+    /// The connection is being established or is open.
     Busy,
-    /// Calls fail until this time.
+    /// The last connection attempt failed. Calls fail with the stored error until the backoff expires.
     BackingOff { until: Instant, why: CallError },
 }
 
-/// A queued call. Dropping it discards the answer, and the request too if it was not sent yet.
+/// A handle to a pending call. Dropping it discards the response, and cancels the request if it has not been
+/// sent yet.
 pub(super) struct Call {
     call_queue: Arc<CallQueue>,
     number: u64,
@@ -80,7 +81,8 @@ impl CallQueue {
         Self { state: Mutex::new(state), signal: Notify::new(), options, jitter_seed }
     }
 
-    /// Queues a call. Calls `dial` if the caller has to establish a connection.
+    /// Queues a request and returns a handle to await its response. Invokes `dial` if a new connection is
+    /// needed.
     pub(super) fn call(self: &Arc<Self>, body: Bytes, dial: impl FnOnce()) -> Result<Call, CallError> {
         if body.len() > BODY_LIMIT {
             let bytes = body.len();
@@ -107,7 +109,7 @@ impl CallQueue {
         Ok(Call { call_queue: Arc::clone(self), number, answer })
     }
 
-    /// Closes the queue for good. Sent calls are lost, and unsent ones are not sent.
+    /// Closes the queue permanently and fails all pending calls with `reason`.
     pub(super) fn close(&self, reason: &str) {
         let mut state = self.lock();
         state.close_reason = Some(reason.into());
@@ -119,7 +121,8 @@ impl CallQueue {
         self.lock().close_reason.is_some()
     }
 
-    /// Ends the backoff because the member's address may have changed: the next call dials.
+    /// Cancels the backoff, so that the next call dials immediately. Used when the member's address may have
+    /// changed.
     pub(super) fn reset_backoff(&self) {
         let mut state = self.lock();
         if matches!(state.phase, Phase::BackingOff { .. }) {
@@ -128,19 +131,21 @@ impl CallQueue {
         }
     }
 
-    /// Records that the member could not be reached. Returns whether the reason is new.
-    pub(super) fn failed(&self, why: CallError) -> bool {
+    /// Fails all pending calls after a failed connection attempt, and starts a backoff. Returns whether the
+    /// error differs from the previous one and should be logged.
+    pub(super) fn failed(&self, error: CallError) -> bool {
         let mut state = self.lock();
-        let reason = why.to_string();
+        let reason = error.to_string();
         let is_new = state.last_logged.as_ref() != Some(&reason);
-        state.fail_all(&why, &reason);
+        state.fail_all(&error, &reason);
         state.last_logged = Some(reason);
-        self.back_off(&mut state, why);
+        self.back_off(&mut state, error);
         is_new
     }
 
-    /// Records that the connection ended.
-    pub(super) fn ended(&self, ended: &Ended, lasted: Duration) {
+    /// Fails all pending calls after the connection has closed. Starts a backoff if the connection was
+    /// short-lived.
+    pub(super) fn ended(&self, ended: &Ended, uptime: Duration) {
         let mut state = self.lock();
         let (why, reason) = match ended {
             Ended::Goodbye(reason) | Ended::Refused(reason) => {
@@ -156,7 +161,7 @@ impl CallQueue {
         };
         state.fail_all(&why, &reason);
         state.last_logged = None;
-        if lasted >= self.options.backoff.last {
+        if uptime >= self.options.backoff.last {
             state.tries = 0;
             state.phase = Phase::Idle;
         } else {
@@ -187,7 +192,7 @@ impl State {
         }
         let calls = self.queued.len() + self.sent.len();
         let too_many = calls >= options.calls_limit;
-        // A request that is larger than the limit is sent alone.
+        // A request that exceeds the limit by itself is accepted if the queue is empty.
         let too_large = self.queued_bytes + bytes > options.waiting_bytes_limit && !self.queued.is_empty();
         if too_many || too_large {
             let waiting = self.queued_bytes;
@@ -198,20 +203,21 @@ impl State {
         Ok(())
     }
 
-    /// Fails all calls: unsent ones with `unsent`, the others as lost.
-    fn fail_all(&mut self, unsent: &CallError, lost: &str) {
+    /// Fails all pending calls. Unsent calls fail with `unsent_error`, and sent calls with
+    /// [`CallError::Lost`].
+    fn fail_all(&mut self, unsent_error: &CallError, lost_reason: &str) {
         for (_, Queued { answer, .. }) in std::mem::take(&mut self.queued) {
-            let _ = answer.send(Err(unsent.clone()));
+            let _ = answer.send(Err(unsent_error.clone()));
         }
         self.queued_bytes = 0;
         for (_, answer) in std::mem::take(&mut self.sent) {
-            let _ = answer.send(Err(CallError::Lost(lost.into())));
+            let _ = answer.send(Err(CallError::Lost(lost_reason.into())));
         }
     }
 }
 
 impl Call {
-    /// Returns the answer, if it arrives before the deadline.
+    /// Waits for the response until `deadline`.
     pub(super) async fn until(mut self, deadline: Instant) -> Outcome {
         match time::timeout_at(deadline, &mut self.answer).await {
             Ok(Ok(outcome)) => outcome,
@@ -223,7 +229,7 @@ impl Call {
         }
     }
 
-    /// Removes the call. Returns true if it was not sent.
+    /// Removes the call from the queue. Returns `true` if the request was still waiting to be sent.
     fn withdraw(&self) -> bool {
         let mut state = self.call_queue.lock();
         state.sent.remove(&self.number);
@@ -239,7 +245,7 @@ impl Drop for Call {
     }
 }
 
-/// The calling side of a connection.
+/// The client side of a connection: writes queued requests and delivers their responses.
 pub(super) struct ClientHandler<'a>(pub(super) &'a CallQueue);
 
 impl ConnectionHandler for ClientHandler<'_> {
@@ -263,7 +269,7 @@ impl ConnectionHandler for ClientHandler<'_> {
             Kind::Answer => Ok(frame.body),
             Kind::Busy => Err(CallError::Unreachable(frame::reason(&frame.body))),
             Kind::NoAnswer => Err(CallError::Lost(frame::reason(&frame.body))),
-            other => return Err(format!("received {other:?} instead of an answer")),
+            other => return Err(format!("received {other:?} instead of a response")),
         };
         // The caller may have stopped waiting.
         if let Some(answer) = self.0.lock().sent.remove(&frame.number) {
@@ -277,7 +283,7 @@ impl ConnectionHandler for ClientHandler<'_> {
     }
 }
 
-/// Closes a queue that was made for a single call.
+/// A guard that closes a single-use call queue when it is dropped.
 pub(super) struct CloseOnDrop(pub(super) Arc<CallQueue>);
 
 impl Drop for CloseOnDrop {
@@ -286,7 +292,8 @@ impl Drop for CloseOnDrop {
     }
 }
 
-/// Waits for the outcome of a call, if it was queued at all.
+/// Returns a future that waits up to `timeout` for the response to `call`. If `call` is an error, the future
+/// returns that error.
 pub(super) fn outcome(
     call: Result<Call, CallError>,
     timeout: Duration,

@@ -1,5 +1,5 @@
-//! Drives an established connection: writes queued frames, reads incoming ones, and detects
-//! silence.
+//! The I/O loop of an established connection: writes queued frames, reads incoming frames, and handles
+//! keepalive pings and the read timeout.
 
 use std::io;
 
@@ -19,43 +19,45 @@ use super::{
     stream,
 };
 
-/// Size up to which frames are collected for one write.
+/// Number of bytes up to which outgoing frames are batched into one write.
 pub(super) const WRITE_BATCH_BYTES: usize = 256 << 10;
 const READ_BYTES: usize = 64 << 10;
-/// A buffer that grew beyond this size for a single large frame is released.
+/// Maximum capacity of an empty buffer. A buffer that grew larger for a single large frame is freed.
 const MAX_KEPT_BUFFER: usize = 1 << 20;
 
-/// One side of a connection: provides the frames to write and handles those that are received.
+/// The client or server side of a connection. Provides outgoing frames and handles incoming frames.
 pub(super) trait ConnectionHandler {
-    /// Appends waiting frames to `out`, until there are enough for one write.
+    /// Appends queued frames to `out`, until it holds a full write batch or no frames are left.
     fn fill(&mut self, out: &mut BytesMut);
-    /// Notified when there is something to write, or the connection is to be closed.
+    /// Returns the `Notify` that wakes the connection when there are frames to write or it should close.
     fn signal(&self) -> &Notify;
-    /// False while too much waits to be written; then no more frames are read.
+    /// Returns whether more frames may be read. Returning `false` applies backpressure while too much output
+    /// is queued.
     fn accepts_frames(&self) -> bool {
         true
     }
-    /// Handles a frame that does not concern the connection itself. An error closes the connection.
+    /// Handles a request or response frame. Returning an error closes the connection.
     fn on_frame(&mut self, frame: Frame) -> Result<(), String>;
-    /// Why this side closes the connection; `None` while it does not.
+    /// Returns the reason for closing the connection, or `None` to keep it open.
     fn close_reason(&self) -> Option<String> {
         None
     }
 }
 
-/// How a connection ended.
+/// The reason why a connection ended.
 #[derive(Debug)]
 pub(super) enum Ended {
-    /// The other side closed the connection for this reason.
+    /// The peer closed the connection gracefully, with the given reason.
     Goodbye(String),
-    /// The connection was reset, or ended without a goodbye.
+    /// The connection was reset, or closed without a `Goodbye` frame.
     Lost(String),
-    /// As `Lost`, before the other side had confirmed this side's hello.
+    /// The connection was lost before the peer confirmed the handshake.
     LostInHandshake(String),
+    /// Nothing was received within the read timeout.
     Silent,
-    /// This side refused the other side's identity or a frame of it.
+    /// This node rejected the peer's identity or an invalid frame.
     Refused(String),
-    /// This side closed the connection on purpose.
+    /// This node closed the connection deliberately, with the given reason.
     Closed(String),
 }
 
@@ -88,19 +90,21 @@ pub(super) async fn drive<E: ConnectionHandler>(
         }
         let accepts_frames = handler.accepts_frames();
         inbound.reserve_buffer();
-        // A connection in use needs no tick. A timer that is only reset would still wake the thread.
+        // Postpone the tick while the connection is in use. Replace the timer, because a timer that is only
+        // reset would still wake the thread.
         let due_at = ping_at.min(last_received_at + options.silence_timeout);
         if due_at > tick.deadline() + options.ping_interval / 4 {
             tick.set(time::sleep_until(due_at));
         }
-        // Reading comes before the tick: if this thread was paused, the frames that arrived
-        // meanwhile are read before the connection counts as silent.
+        // Reading has priority over the tick. If this thread was paused, the frames that arrived in the
+        // meantime are read before the read timeout is checked.
         tokio::select! {
             biased;
             result = write(&mut writer, &mut out), if out.has_remaining() || !flushed => match result {
                 Ok(WriteProgress::All) => flushed = true,
                 Ok(WriteProgress::Some) => {
-                    (flushed, ping_at) = (false, Instant::now() + options.ping_interval);
+                    flushed = false;
+                    ping_at = Instant::now() + options.ping_interval;
                     if !accepts_frames {
                         last_received_at = Instant::now();
                     }
@@ -152,11 +156,11 @@ pub(super) async fn drive<E: ConnectionHandler>(
 
 enum WriteProgress {
     Some,
-    /// TLS has nothing left to write either.
+    /// All data has been flushed, including the TLS buffer.
     All,
 }
 
-/// One step of writing. Cancel-safe.
+/// Writes part of `out`, or flushes the writer if `out` is empty. This function is cancel safe.
 async fn write(writer: &mut WriteHalf<Stream>, out: &mut BytesMut) -> io::Result<WriteProgress> {
     if !out.has_remaining() {
         return writer.flush().await.map(|()| WriteProgress::All);
@@ -173,7 +177,7 @@ fn shrink_buffer(buffer: &mut BytesMut) {
     }
 }
 
-/// The received bytes and the state of the handshake.
+/// The receiving state of a connection: the read buffer and the state of the handshake.
 struct Inbound {
     received: BytesMut,
     ours: Hello,
@@ -182,7 +186,7 @@ struct Inbound {
 }
 
 impl Inbound {
-    /// Handles all complete frames, as long as the handler accepts them.
+    /// Processes the complete frames in the read buffer, for as long as `handler` accepts frames.
     fn on_frame<E: ConnectionHandler>(&mut self, handler: &mut E) -> Result<(), Ended> {
         while handler.accepts_frames() {
             let frame = match frame::take(&mut self.received, FRAME_LIMIT) {
@@ -216,11 +220,13 @@ impl Inbound {
     }
 }
 
-/// Describes an I/O error. A process that dies sends no TLS close, and the TLS library's message
-/// about that would only confuse.
+/// Returns a message for an I/O error.
+///
+/// A process that dies sends no TLS `close_notify`. The rustls message for that case is confusing, so it is
+/// replaced.
 fn describe(error: &io::Error) -> String {
     match error.kind() {
-        io::ErrorKind::UnexpectedEof => "the connection broke off".to_owned(),
+        io::ErrorKind::UnexpectedEof => "the connection was closed unexpectedly".to_owned(),
         _ => error.to_string(),
     }
 }
@@ -258,8 +264,8 @@ mod tests {
         }
     }
 
-    /// Connects to a node of cluster 2. Returns how the connection ended, and all frames that the
-    /// other node received.
+    /// Drives a connection to a node of cluster 2. Returns why the connection ended, and all frames that the
+    /// peer received.
     async fn with_cluster_2(ours: Option<u64>, known: watch::Receiver<Option<u64>>) -> (Ended, Vec<Frame>) {
         let (near, mut far) = tokio::io::duplex(64 << 10);
         let established = EstablishedConnection {

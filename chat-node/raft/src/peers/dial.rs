@@ -1,5 +1,5 @@
-//! Dials a node: resolves names, tries addresses, and does the TLS handshake and the exchange of
-//! hellos.
+//! Establishes outbound connections: resolves names, tries each address, and performs the TLS and protocol
+//! handshakes.
 
 use std::{
     collections::BTreeSet,
@@ -23,14 +23,15 @@ use super::{
     stream,
 };
 
-/// Number of addresses of a host name that are tried.
+/// Maximum number of resolved addresses that are tried per host name.
 const RESOLVED_LIMIT: usize = 16;
-/// A host on which the process is gone refuses a connection within this time.
+/// Maximum time to wait for "connection refused" when probing whether a peer's process has exited.
 const REFUSED_TIMEOUT: Duration = Duration::from_millis(100);
-/// A dying process closes its sockets one after the other, and may still seem to listen.
+/// Initial delay between probes of whether a peer's process has exited. A dying process closes its sockets
+/// one by one, so it may briefly still accept connections.
 const RETRY_DELAY: Duration = Duration::from_millis(1);
 
-/// Everything that is needed to dial a node, except for its addresses.
+/// Opens connections to other nodes, using this node's identity, TLS configuration and timeouts.
 #[derive(Clone)]
 pub(super) struct Dialer {
     pub(super) me: Arc<PeerIdentity>,
@@ -38,16 +39,16 @@ pub(super) struct Dialer {
     pub(super) tls: Option<Tls>,
     pub(super) options: Arc<PeerOptions>,
     pub(super) cluster: watch::Receiver<Option<u64>>,
-    /// Why this node's cluster was superseded, once another node has said so.
+    /// The error message that is set when a peer reports that a newer cluster replaced this node's cluster.
     pub(super) superseded: Arc<OnceLock<String>>,
-    /// The members that have said so.
+    /// The members that have reported that their cluster replaced this node's cluster.
     pub(super) superseded_by: Arc<Mutex<BTreeSet<MemberId>>>,
 }
 
-/// A connection between two nodes that accepted each other's hello.
+/// A connection between two nodes that has completed the handshake.
 pub(super) struct EstablishedConnection {
     pub(super) stream: Stream,
-    /// Bytes that were received after the hello.
+    /// Bytes that were read after the peer's `Hello` frame and have not been processed yet.
     pub(super) received: BytesMut,
     pub(super) ours: Hello,
     pub(super) theirs: Hello,
@@ -55,8 +56,10 @@ pub(super) struct EstablishedConnection {
 }
 
 impl Dialer {
-    /// Connects to `expected_member`, or to any node but this one, at the first address that
-    /// answers. The next address is tried when one fails or is slow. Also returns the address.
+    /// Connects to the first of `addresses` that responds. Returns the connection and that address.
+    ///
+    /// The next address is tried when an attempt fails or is slow. If `expected_member` is `None`, any node
+    /// except this one is accepted.
     pub(super) async fn connect(
         &self,
         addresses: Vec<String>,
@@ -81,7 +84,7 @@ impl Dialer {
         race(attempts, self.options.dial_stagger).await
     }
 
-    /// Whether the host at this address answers that nothing listens there.
+    /// Returns whether connecting to `address` fails with "connection refused".
     pub(super) async fn is_refused(&self, address: &str) -> bool {
         let sockets = self.resolve(address).await.unwrap_or_default();
         let Some(socket) = sockets.into_iter().next() else { return false };
@@ -106,7 +109,7 @@ impl Dialer {
         match time::timeout(self.options.dial_deadline, self.net.resolve(address)).await {
             Ok(Ok(sockets)) => Ok(sockets),
             Ok(Err(error)) => failed(error.to_string()),
-            Err(_) => failed("the name was not resolved in time".into()),
+            Err(_) => failed("the DNS lookup timed out".into()),
         }
     }
 
@@ -122,13 +125,13 @@ impl Dialer {
             self.handshake(stream, expected_member).await
         };
         let in_time = time::timeout(self.options.dial_deadline, handshake).await;
-        in_time.unwrap_or_else(|_| Err(CallError::Unreachable("no node answered in time".into())))
+        in_time.unwrap_or_else(|_| Err(CallError::Unreachable("timed out while connecting".into())))
     }
 
-    /// Remembers the refusal if the other node's cluster has superseded this one's.
-    pub(super) fn note_superseded(&self, ours: &Hello, theirs: &Hello, refusal: &str) {
+    /// Records the peer and the `rejection` message if the peer's cluster has replaced this node's cluster.
+    pub(super) fn note_superseded(&self, ours: &Hello, theirs: &Hello, rejection: &str) {
         if ours.is_superseded_by(theirs) {
-            self.superseded.get_or_init(|| refusal.to_owned());
+            self.superseded.get_or_init(|| rejection.to_owned());
             self.superseded_by.lock().unwrap_or_else(PoisonError::into_inner).insert(theirs.member);
         }
     }
@@ -146,28 +149,30 @@ impl Dialer {
         let theirs = match frame.kind {
             Kind::Hello => Hello::decode(&frame.body),
             Kind::Goodbye => return Err(CallError::Refused(frame::reason(&frame.body))),
-            other => Err(format!("the connection began with {other:?} instead of a hello")),
+            other => Err(format!("the connection started with {other:?} instead of a hello")),
         };
-        let refusal = match theirs {
+        let rejection = match theirs {
             Ok(theirs) if expected_member.is_none() && theirs.member == self.me.member => {
                 return Err(CallError::Unreachable("this is the address of this node itself".into()));
             }
             Ok(theirs) => match ours.mismatch(&theirs) {
                 None => return Ok(EstablishedConnection { stream, received, ours, theirs, cluster }),
-                Some(refusal) => {
-                    self.note_superseded(&ours, &theirs, &refusal);
-                    refusal
+                Some(rejection) => {
+                    self.note_superseded(&ours, &theirs, &rejection);
+                    rejection
                 }
             },
-            Err(refusal) => refusal,
+            Err(rejection) => rejection,
         };
-        stream::write_frame(&mut stream, Kind::Goodbye, refusal.as_bytes()).await?;
-        Err(CallError::Refused(refusal))
+        stream::write_frame(&mut stream, Kind::Goodbye, rejection.as_bytes()).await?;
+        Err(CallError::Refused(rejection))
     }
 }
 
-/// Returns the first success. The next attempt starts when one fails, or after `stagger`; the
-/// remaining ones are dropped.
+/// Runs `attempts` concurrently with staggered starts. Returns the first success, or all errors.
+///
+/// The next attempt starts when an attempt fails, or after `stagger`. The remaining attempts are dropped on
+/// success.
 async fn race<T, E, F>(attempts: impl Iterator<Item = F>, stagger: Duration) -> Result<T, Vec<E>>
 where
     F: Future<Output = Result<T, E>>,
@@ -191,8 +196,8 @@ where
     }
 }
 
-/// Combines the errors of all addresses. A node that refuses says more than an address without a
-/// node.
+/// Combines the errors from all addresses into one error. `Refused` takes precedence over `Unreachable`,
+/// because it is more informative.
 fn combine_errors(failures: Vec<CallError>) -> CallError {
     let refused = failures.iter().any(|failure| matches!(failure, CallError::Refused(_)));
     let reason: Vec<_> = failures.into_iter().map(CallError::into_reason).collect();
@@ -222,7 +227,7 @@ mod tests {
             name: format!("node-{member}"),
             advertise: format!("node-{member}.invalid:7000"),
         };
-        // A long deadline, so that no test fails on a slow host.
+        // Use a long timeout, so that no test fails on a slow host.
         let dial_deadline = Duration::from_secs(120);
         Peers::new(me, None, PeerOptions { dial_deadline, ..PeerOptions::default() })
     }

@@ -1,31 +1,33 @@
-//! The frames of a connection between nodes: `u32` length of the rest, `u64` number, `u8` kind,
-//! body. All numbers are big-endian.
+//! Encodes and decodes the frames of the protocol between nodes.
+//!
+//! A frame consists of the length of the remainder (`u32`), the call number (`u64`), the kind (`u8`) and the
+//! body. All integers are big-endian.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Size limit of a frame. A larger one is an error, or does not come from a node.
+/// Maximum size of a frame in bytes. A larger frame indicates a bug, or a sender that is not a chat node.
 pub(super) const FRAME_LIMIT: usize = 64 << 20;
 const LENGTH_BYTES: usize = 4;
-/// Size of number and kind.
+/// Size in bytes of the frame header, which consists of the call number and the frame kind.
 const HEAD_BYTES: usize = 9;
 pub(super) const BODY_LIMIT: usize = FRAME_LIMIT - HEAD_BYTES;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The identity of a side: its first frame, sent again when the cluster's id becomes known.
+    /// The handshake frame, which carries the sender's identity. It is sent first, and again when the sender
+    /// learns its cluster ID.
     Hello,
     Request,
     Answer,
-    /// The last frame of a side that closes the connection on purpose. The body is the reason, as
-    /// text.
+    /// The last frame before a graceful close. The body is the reason, as text.
     Goodbye,
-    /// Shows that an idle side is alive.
+    /// A keepalive frame, sent when the connection is idle.
     Ping,
-    /// Instead of an answer: the request was not processed because too many are waiting. The body
-    /// is the reason, as text.
+    /// An error response: the request was not processed because too many requests are pending. The body is
+    /// the reason, as text.
     Busy,
-    /// Instead of an answer: there is none, though the request may have been carried out. The body
-    /// is the reason, as text.
+    /// An error response: the request may have been processed, but its response is unavailable. The body is
+    /// the reason, as text.
     NoAnswer,
 }
 
@@ -38,13 +40,13 @@ pub(super) struct Frame {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FrameError {
-    #[error("this is not the protocol between nodes (frame length {0})")]
+    #[error("the peer does not use the chat node protocol (frame length {0})")]
     Length(usize),
     #[error("received a frame of unknown kind {0}")]
     Kind(u8),
 }
 
-/// Appends a frame to `out`. The body must be within `BODY_LIMIT`.
+/// Encodes a frame and appends it to `out`. Panics if `body` is longer than `MAX_BODY_BYTES`.
 pub(super) fn put(out: &mut BytesMut, number: u64, kind: Kind, body: &[u8]) {
     assert!(body.len() <= BODY_LIMIT, "the size of a body is checked before it is queued");
     let length = u32::try_from(HEAD_BYTES + body.len()).expect("the limit of a frame fits");
@@ -55,11 +57,11 @@ pub(super) fn put(out: &mut BytesMut, number: u64, kind: Kind, body: &[u8]) {
     out.put_slice(body);
 }
 
-/// Removes the first frame from the received bytes; `None` if it is not complete yet.
-pub(super) fn take(received: &mut BytesMut, limit: usize) -> Result<Option<Frame>, FrameError> {
+/// Removes the first frame from `received` and returns it. Returns `None` if the frame is incomplete.
+pub(super) fn take(received: &mut BytesMut, max_bytes: usize) -> Result<Option<Frame>, FrameError> {
     let Some(length) = received.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
     let length = u32::from_be_bytes(*length) as usize;
-    if length < HEAD_BYTES || length > limit {
+    if length < HEAD_BYTES || length > max_bytes {
         return Err(FrameError::Length(length));
     }
     if received.len() < LENGTH_BYTES + length {
@@ -72,12 +74,12 @@ pub(super) fn take(received: &mut BytesMut, limit: usize) -> Result<Option<Frame
     Ok(Some(Frame { number, kind, body: body.freeze() }))
 }
 
-/// The text in a body, with replacement characters for invalid UTF-8.
+/// Decodes the reason text in a frame body. Truncates long text and replaces invalid UTF-8.
 pub(super) fn reason(body: &[u8]) -> String {
     String::from_utf8_lossy(&body[..body.len().min(REASON_LIMIT)]).into_owned()
 }
 
-/// Length limit of a reason from another node.
+/// Maximum length in bytes of an error or close reason received from a peer.
 const REASON_LIMIT: usize = 1024;
 
 impl Kind {

@@ -1,5 +1,4 @@
-//! The hello: the first frame of each side, with its identity. Checks whether two nodes belong
-//! together.
+//! The `Hello` handshake message, which identifies a node, and the check that two nodes may connect.
 
 use std::fmt;
 
@@ -9,21 +8,21 @@ use serde::{Deserialize, Serialize};
 
 use super::PeerIdentity;
 
-/// Version of the protocol between nodes. Nodes of different versions refuse each other.
+/// Version of the protocol between nodes. Nodes with different versions reject each other's connections.
 const VERSION: u16 = 1;
 const MAGIC: [u8; 8] = *b"chatpeer";
-/// Size limit of the frames before the other side is known.
+/// Maximum size in bytes of a frame received before the handshake has completed.
 pub(super) const HELLO_LIMIT: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hello {
     pub(super) room: String,
-    /// `None` while the cluster is not known.
+    /// The ID of the sender's Raft cluster, or `None` if the sender does not know it yet.
     pub(super) cluster: Option<u64>,
     pub(super) member: MemberId,
     pub(super) name: String,
     pub(super) advertise: String,
-    /// The member that the dialing side wants to reach; `None` for any.
+    /// The member that the dialing node expects to reach, or `None` if any member is acceptable.
     pub(super) expected_member: Option<MemberId>,
 }
 
@@ -45,9 +44,9 @@ impl Hello {
         postcard::to_extend(self, body).expect("plain fields are always encoded")
     }
 
-    /// Decodes a hello, or returns the reason why it is invalid.
+    /// Decodes the body of a `Hello` frame. The error says why the body is invalid.
     pub(super) fn decode(body: &[u8]) -> Result<Self, String> {
-        let rest = body.strip_prefix(&MAGIC).ok_or("this is not the hello of a node")?;
+        let rest = body.strip_prefix(&MAGIC).ok_or("the peer did not send a chat node handshake")?;
         let (version, rest) = rest.split_first_chunk().ok_or("the hello has no version")?;
         let version = u16::from_be_bytes(*version);
         if version != VERSION {
@@ -58,38 +57,40 @@ impl Hello {
         postcard::from_bytes(rest).map_err(|error| format!("cannot decode the hello: {error}"))
     }
 
-    /// Whether the cluster of `other` replaced this one's.
+    /// Returns whether the cluster of `other` has replaced the cluster of `self` through an unsafe recovery.
     pub(super) fn is_superseded_by(&self, other: &Self) -> bool {
         let lineage = |hello: &Self| hello.cluster.map(|cluster| ClusterId(cluster).lineage());
         self.cluster.is_some() && lineage(self) < lineage(other)
     }
 
-    /// Why two nodes refuse each other. The message is the same on both sides.
+    /// Returns the reason why the two nodes must not connect, or `None` if they are compatible. The message
+    /// is meaningful on both nodes.
     pub(super) fn mismatch(&self, other: &Self) -> Option<String> {
         if self.room != other.room {
             return Some(format!("{self} belongs to room {:?}, {other} to room {:?}", self.room, other.room));
         }
-        if let (Some(mine), Some(its)) = (self.cluster, other.cluster)
-            && mine != its
+        if let (Some(ours), Some(theirs)) = (self.cluster, other.cluster)
+            && ours != theirs
         {
             let (old, new) = if other.is_superseded_by(self) { (other, self) } else { (self, other) };
             if !old.is_superseded_by(new) {
                 return Some(format!(
-                    "{self} belongs to cluster {mine:016x} of the room, {other} to cluster {its:016x}: \
+                    "{self} belongs to cluster {ours:016x} of the room, {other} to cluster {theirs:016x}: \
                      one of the two was bootstrapped again"
                 ));
             }
             return Some(format!(
-                "{old} belongs to a cluster of the room that was abandoned for that of {new}, after most disks were lost. Its \
-                 data is kept, but is not part of the room any more: remove its data directory, and it joins as a new member"
+                "{old} belongs to a cluster of the room that was abandoned after most disks were lost. The cluster of {new} \
+                 replaced it. The old member's data is kept, but is no longer part of the room: remove its data directory, \
+                 so that it joins as a new member"
             ));
         }
-        let wanted = |asking: &Self, asked: &Self| {
+        let unexpected_member = |asking: &Self, asked: &Self| {
             let expected_member =
                 asking.expected_member.filter(|expected_member| *expected_member != asked.member)?;
             Some(format!("expected member {expected_member}, but this is {asked}"))
         };
-        wanted(self, other).or_else(|| wanted(other, self))
+        unexpected_member(self, other).or_else(|| unexpected_member(other, self))
     }
 }
 
@@ -129,7 +130,7 @@ mod tests {
             "one node speaks version 2 of the nodes' protocol, the other version 1"
         );
         sent[0] = b'x';
-        assert_eq!(Hello::decode(&sent).unwrap_err(), "this is not the hello of a node");
+        assert_eq!(Hello::decode(&sent).unwrap_err(), "the peer did not send a chat node handshake");
     }
 
     #[test]

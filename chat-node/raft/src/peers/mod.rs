@@ -1,12 +1,13 @@
-//! Connections between the nodes of a room. Each node dials the members that it calls, and answers
-//! those that dial it. Requests and answers are opaque bytes here.
+//! Connections between the chat nodes of a room. Each node dials the members that it calls, and serves the
+//! nodes that dial it. This module treats requests and responses as opaque bytes.
 //!
-//! Own code instead of gRPC, because `tonic` does not report when a connection is lost, which
-//! starts a fast election here.
+//! This is a custom protocol rather than gRPC, because `tonic` does not report lost connections. A lost
+//! connection triggers a fast election.
 //!
-//! - Calling: `address_book.rs`, `dial.rs`, `call_queue.rs`. Answering: `serve.rs`.
-//! - Both sides: `stream.rs` (TLS), `hello.rs`, `frame.rs`, and `connection.rs`, which detects silence.
-//! - `net.rs`: the host's network, or a simulated one.
+//! - Client side: `address_book.rs`, `dial.rs`, `call_queue.rs`.
+//! - Server side: `serve.rs`.
+//! - Both sides: `stream.rs` (TLS), `hello.rs`, `frame.rs`, and `connection.rs` (I/O loop and keepalive).
+//! - `net.rs` abstracts over the real and the simulated network.
 
 mod address_book;
 mod call_queue;
@@ -46,7 +47,7 @@ pub use self::{
     serve::{Reply, serve},
 };
 
-/// Losses that are kept for a subscriber that lags behind.
+/// Capacity of the broadcast channel that reports lost connections to members.
 const LOST_MEMBERS_KEPT: usize = 64;
 
 /// The identity of a node, sent in the first frame of each connection by both sides.
@@ -55,42 +56,44 @@ pub struct PeerIdentity {
     pub room: String,
     pub member: MemberId,
     pub name: String,
-    /// `HOST:PORT` where other nodes reach it.
+    /// The `HOST:PORT` address at which other nodes can reach this node.
     pub advertise: String,
 }
 
-/// The current TLS configuration. Requested for each new connection, since the certificate files
-/// may have changed.
+/// Provides the TLS configuration for connections between nodes.
+///
+/// The functions are called for each new connection, because the certificate files may have changed.
 #[derive(Clone)]
 pub struct Tls {
-    /// Must require client certificates.
+    /// Returns the current server configuration, which must require client certificates.
     pub server: Arc<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>,
     pub client: Arc<dyn Fn() -> Arc<rustls::ClientConfig> + Send + Sync>,
-    /// The name in the certificates of all nodes.
+    /// The server name to verify. The certificates of all nodes contain this name.
     pub name: &'static str,
 }
 
-/// Limits and timeouts of the connections.
+/// Limits and timeouts for connections between nodes.
 #[derive(Clone, Debug)]
 pub struct PeerOptions {
-    /// Maximum number of accepted connections.
+    /// Maximum number of inbound connections.
     pub connections_limit: usize,
-    /// Maximum number of calls per connection that wait to be sent or answered, and of a
-    /// connection's requests that are being answered.
+    /// Maximum number of pending calls per connection.
+    ///
+    /// The client counts calls that are queued or await a response. The server counts requests in progress.
     pub calls_limit: usize,
-    /// Maximum number of bytes that wait to be sent on a connection, and of the bytes of its
-    /// requests that are being answered.
+    /// Maximum number of bytes queued for sending on one connection. The same limit applies to the total size
+    /// of the connection's requests in progress.
     pub waiting_bytes_limit: usize,
-    /// Time per address to connect, complete the TLS handshake and exchange hellos; also the time
-    /// to resolve a name.
+    /// Timeout for connecting to one address, including the TLS and protocol handshakes. Also used as the
+    /// timeout for DNS lookups.
     pub dial_deadline: Duration,
-    /// Delay after which the next address is tried in parallel.
+    /// Delay before the next address is dialed concurrently with a connection attempt that is still pending.
     pub dial_stagger: Duration,
-    /// A side that has written nothing for this long sends a ping.
+    /// Time without a write after which a keepalive ping is sent.
     pub ping_interval: Duration,
-    /// A connection on which nothing was received for this long is closed.
+    /// Time without received data after which a connection is closed.
     pub silence_timeout: Duration,
-    /// The delay after a failed attempt. It doubles with each further one, with jitter.
+    /// Exponential backoff, with jitter, between failed connection attempts.
     pub backoff: Backoff,
 }
 
@@ -109,20 +112,22 @@ impl Default for PeerOptions {
     }
 }
 
-/// Why a call has no answer.
+/// The error returned when a call to another node gets no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// The request was not sent, or not processed. This is certain.
+    /// The request was definitely not processed, for example because the node is unreachable or overloaded.
     #[error("unreachable: {0}")]
     Unreachable(String),
-    /// It is unknown whether the request was carried out.
-    #[error("the answer was lost: {0}")]
+    /// The response was lost. The request may or may not have been processed.
+    #[error("the response was lost: {0}")]
     Lost(String),
-    /// It is unknown whether the request was carried out, or still will be.
-    #[error("no answer in time")]
+    /// The call timed out after the request was sent. The request may have been processed, or may still be.
+    #[error("timed out waiting for a response")]
     TimedOut,
-    /// The other side is another node than expected, belongs to another room, cluster or version,
-    /// or has another certificate. The request was not sent; this is certain.
+    /// The handshake was rejected, so the request was definitely not sent.
+    ///
+    /// The peer is not the expected member, has an untrusted certificate, or has a different room, cluster or
+    /// protocol version.
     #[error("refused: {0}")]
     Refused(String),
 }
@@ -135,7 +140,7 @@ impl CallError {
         }
     }
 
-    /// Prepends the address to the reason.
+    /// Prefixes the error message with `address`.
     fn at(self, address: &str) -> Self {
         match self {
             Self::Unreachable(reason) => Self::Unreachable(format!("{address}: {reason}")),
@@ -146,8 +151,10 @@ impl CallError {
     }
 }
 
-/// This node's connections to the other nodes of the room. Cheap to clone; the connections that it
-/// dialed are closed when the last clone is dropped. Must be used within a tokio runtime.
+/// A handle to this node's connections to the other nodes of the room.
+///
+/// Cloning is cheap. Outbound connections are closed when the last clone is dropped. Must be used within a
+/// tokio runtime.
 #[derive(Clone)]
 pub struct Peers {
     shared: Arc<Shared>,
@@ -180,26 +187,30 @@ impl Peers {
         Self { shared: Arc::new(Shared { dialer, cluster, members: Mutex::default(), lost_members }) }
     }
 
-    /// Sets the id of the room's cluster. Both sides refuse connections to another cluster,
-    /// including established ones. `None` (not known yet) matches any cluster.
+    /// Sets the ID of this node's Raft cluster.
+    ///
+    /// Connections to nodes of another cluster are rejected, and existing ones are closed. `None` means that
+    /// the ID is not known yet, and matches any cluster.
     pub fn set_cluster(&self, id: Option<u64>) {
         self.shared.cluster.send_if_modified(|known| std::mem::replace(known, id) != id);
     }
 
-    /// Why this node does not belong to the room any more, if another node has said so: the room
-    /// continues as a new cluster, without this node's data.
+    /// Returns an error message if a peer has reported that a newer cluster replaced this node's cluster.
+    ///
+    /// The room then continues without this node and its data.
     pub fn superseded(&self) -> Option<&str> {
         self.shared.dialer.superseded.get().map(String::as_str)
     }
 
-    /// Whether this member has said that its cluster supersedes this node's.
+    /// Returns whether `member` has reported that its cluster replaced this node's cluster.
     pub(crate) fn is_superseded_by(&self, member: MemberId) -> bool {
         self.shared.dialer.superseded_by.lock().is_ok_and(|members| members.contains(&member))
     }
 
-    /// Sets the addresses of a member, in place of earlier ones. Each is `HOST:PORT`; a name is
-    /// resolved for each attempt, and all its addresses are tried. They are tried in order, after
-    /// those at which the member was observed.
+    /// Replaces the configured `HOST:PORT` addresses of `member`.
+    ///
+    /// The addresses are tried in order, after those at which the member was recently seen. Host names are
+    /// resolved on every attempt, and all resulting addresses are tried.
     pub fn set_addresses(&self, member: MemberId, addresses: Vec<String>) {
         let mut members = self.shared.members();
         if members.address_book.set_addresses(member, addresses)
@@ -209,7 +220,7 @@ impl Peers {
         }
     }
 
-    /// Closes the connection to a member. Calls to it fail from then on.
+    /// Removes the addresses of `member` and closes the connection to it. Later calls to the member fail.
     pub fn forget(&self, member: MemberId) {
         let mut members = self.shared.members();
         members.address_book.forget(member);
@@ -218,10 +229,11 @@ impl Peers {
         }
     }
 
-    /// Calls a member, and connects to it if needed. Calls share a connection, and none waits for
-    /// the answer to another. Requests are sent in the order in which this function is called,
-    /// whether the returned futures are polled or not; a request whose future is dropped before it
-    /// was sent is not sent. `timeout` starts now.
+    /// Sends a request to member `to`, connecting first if necessary, and returns the response.
+    ///
+    /// Calls are multiplexed on one connection, so a slow response does not block other calls. Requests are
+    /// sent in call order, even if the returned futures are not polled. Dropping the future cancels a request
+    /// that has not been sent yet. `timeout` starts when this function is called.
     pub fn call(
         &self,
         to: MemberId,
@@ -236,8 +248,11 @@ impl Peers {
         call_queue::outcome(call, timeout)
     }
 
-    /// Calls the node at an address, for a node that does not know any member yet. Tries all
-    /// addresses of a name and skips this node's own. Returns who answered.
+    /// Sends a request to the node at `address` over a temporary connection. Returns the node's member ID and
+    /// its response.
+    ///
+    /// This is for a node that does not know any members yet. All addresses of a host name are tried, except
+    /// this node's own.
     pub async fn ask(
         &self,
         address: &str,
@@ -248,11 +263,11 @@ impl Peers {
         let dialer = self.dialer();
         let connecting = dialer.connect(vec![address.to_owned()], None);
         let (established, _) = tokio::time::timeout_at(deadline, connecting).await.unwrap_or_else(|_| {
-            Err(CallError::Unreachable(format!("{address}: no node answered in time")))
+            Err(CallError::Unreachable(format!("{address}: timed out while connecting")))
         })?;
         let member = established.theirs.member;
         let call_queue = Arc::new(CallQueue::new(Arc::clone(&dialer.options), 0));
-        // Closes the connection when this call ends, in whichever way.
+        // Closes the connection when this function returns or is cancelled.
         let guard = CloseOnDrop(Arc::clone(&call_queue));
         let call = guard.0.call(body, || {
             tokio::spawn(async move {
@@ -264,20 +279,23 @@ impl Peers {
         Ok((member, call?.until(deadline).await?))
     }
 
-    /// An address for each node that a name stands for, such as that of a headless Service.
+    /// Resolves a `HOST:PORT` name, such as that of a headless Service, to one address per node. Returns an
+    /// empty list if the lookup fails.
     pub(crate) async fn nodes_behind(&self, name: &str) -> Vec<String> {
         let sockets = self.shared.dialer.resolve(name).await.unwrap_or_default();
         sockets.iter().map(ToString::to_string).collect()
     }
 
-    /// Members to which a connection, in either direction, was just lost by a reset or an end of
-    /// stream, which happens at once when a process dies. A member that closes a connection on
-    /// purpose says so, and is not reported. A member can be reported once per connection.
+    /// Returns a receiver that yields a member's ID whenever a connection to or from that member is lost.
+    ///
+    /// A connection is lost on a reset or an unexpected EOF, which happens immediately when a process dies. A
+    /// graceful close is not reported. A member can be reported once per connection.
     pub fn lost_members(&self) -> broadcast::Receiver<MemberId> {
         self.shared.lost_members.subscribe()
     }
 
-    /// Whether nothing listens at the member's address: its host answers, but its process is gone.
+    /// Returns whether connections to the member's address are refused, which means that its host is up but
+    /// its process has exited.
     pub async fn is_process_gone(&self, member: MemberId) -> bool {
         let address = self.shared.members().address_book.addresses(member).into_iter().next();
         match address {
@@ -325,7 +343,7 @@ impl Shared {
     }
 
     fn report_lost(&self, member: MemberId) {
-        // Fails only if nobody is subscribed, which is fine.
+        // Sending fails only if there are no subscribers, which is fine.
         let _ = self.lost_members.send(member);
     }
 
@@ -334,8 +352,8 @@ impl Shared {
     }
 }
 
-/// Dials a member for the calls that wait, and serves them until the connection ends. Does not keep
-/// `shared` alive.
+/// Dials `member` and drives the calls in `call_queue` until the connection closes. Holds only a weak
+/// reference to `shared`.
 async fn stay_connected(shared: Weak<Shared>, member: MemberId, call_queue: Arc<CallQueue>) {
     let Some((dialer, addresses)) = shared
         .upgrade()

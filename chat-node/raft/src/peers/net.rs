@@ -1,4 +1,4 @@
-//! The network that connections use: that of the host, or a simulated one.
+//! Abstracts over the network, so that tests can replace TCP with a simulated network.
 
 use std::{io, net::SocketAddr, sync::Arc};
 
@@ -14,19 +14,19 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> ReadWrite for S {}
 /// The byte stream of a connection.
 pub type Stream = Box<dyn ReadWrite>;
 
-/// Resolves names and connects to other nodes.
+/// A network in which names can be resolved and connections to other nodes opened.
 pub trait Net: Send + Sync {
     /// Resolves `HOST:PORT` to all its addresses.
     fn resolve(&self, address: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
     fn connect(&self, to: SocketAddr) -> BoxFuture<'static, io::Result<Stream>>;
 }
 
-/// Accepts the connections of other nodes.
+/// A listener that accepts connections from other nodes.
 pub trait Listener: Send + Sync + 'static {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, SocketAddr)>>;
 }
 
-/// The network of the host.
+/// The real network, using TCP and the system resolver.
 pub struct Tcp;
 
 impl Net for Tcp {
@@ -56,7 +56,7 @@ impl Listener for Arc<dyn Listener> {
     }
 }
 
-/// Disables Nagle's algorithm, so that small frames are sent at once.
+/// Disables Nagle's algorithm on `stream`, so that small frames are sent immediately.
 fn without_delay(stream: TcpStream) -> io::Result<Stream> {
     stream.set_nodelay(true)?;
     Ok(Box::new(stream))

@@ -1,5 +1,4 @@
-//! Accepts the connections of other nodes and passes their requests, in order, to the request
-//! handler.
+//! Accepts connections from other nodes and passes their requests, in order, to the request handler.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -31,17 +30,19 @@ use super::{
 use crate::pacing::Urgency;
 
 const MAX_LAZY_ANSWERS: usize = 256;
-/// Delay after a failed accept (too many open files), to avoid a busy loop.
+/// Delay before retrying a failed `accept`, for example after "too many open files". Prevents a busy loop.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Refusals that are remembered, so that each is logged only once.
+/// Maximum number of rejected connections that are remembered to suppress duplicate log lines.
 const REFUSALS_LIMIT: usize = 64;
-/// Memory that a waiting answer takes in addition to its body.
+/// Estimated memory use of a queued response in addition to its body, in bytes.
 const ANSWER_OVERHEAD: usize = 64;
 
-/// Serves the other nodes until it is dropped. `answer` is called for the requests of a connection
-/// in the order of their arrival, and each future is polled once before the next call: what it does
-/// before it first waits happens in that order. Answers may overtake each other.
-pub async fn serve<A, F>(listener: impl Listener, peers: Peers, answer: A)
+/// Accepts connections from other nodes and serves their requests until the future is dropped.
+///
+/// `handle_request` is called in the order in which a connection's requests arrive. Each returned future is
+/// polled once before the next call, so the work before its first suspension runs in request order. Responses
+/// may be sent out of order.
+pub async fn serve<A, F>(listener: impl Listener, peers: Peers, handle_request: A)
 where
     A: Fn(MemberId, Bytes) -> F + Clone + Send + Sync + 'static,
     F: Future<Output: Into<Reply>> + Send + 'static,
@@ -58,29 +59,30 @@ where
         match accepted {
             Ok((stream, from)) => {
                 let from = from.ip().to_canonical();
-                // Without a free slot the connection is closed at once.
+                // At the connection limit, close the new connection immediately.
                 let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
                     if refusals.is_new(from, "there are too many connections") {
-                        tracing::warn!(%from, "refused a connection of another node: there are too many");
+                        tracing::warn!(%from, "rejected a connection from another node: too many connections");
                     }
                     continue;
                 };
-                let (peers, answer, refusals) = (peers.clone(), answer.clone(), Arc::clone(&refusals));
+                let (peers, handle_request, refusals) =
+                    (peers.clone(), handle_request.clone(), Arc::clone(&refusals));
                 connections.spawn(async move {
                     let established = handshake(stream, from, &peers).await;
                     match established {
                         Ok(established) => {
-                            serve_connection(established, peers, answer, slot).await;
+                            serve_connection(established, peers, handle_request, slot).await;
                         }
                         Err(error) if refusals.is_new(from, &error.to_string()) => {
-                            tracing::warn!(%from, %error, "refused a connection of another node");
+                            tracing::warn!(%from, %error, "rejected a connection from another node");
                         }
                         Err(_) => {}
                     }
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection of another node");
+                tracing::warn!(%error, "cannot accept a connection from another node");
                 time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
@@ -96,45 +98,45 @@ async fn handshake(stream: Stream, from: IpAddr, peers: &Peers) -> Result<Establ
         let ours = Hello::of(&dialer.me, *cluster.borrow_and_update(), None);
         let theirs = match stream::first_frame(&mut stream, &mut received).await {
             Ok(Frame { kind: Kind::Hello, body, .. }) => Hello::decode(&body),
-            Ok(Frame { kind, .. }) => Err(format!("the connection began with {kind:?} instead of a hello")),
+            Ok(Frame { kind, .. }) => Err(format!("the connection started with {kind:?} instead of a hello")),
             Err(CallError::Refused(reason)) => Err(reason),
             Err(error) => return Err(error),
         };
-        let refusal = match theirs {
+        let rejection = match theirs {
             Ok(theirs) => match ours.mismatch(&theirs) {
                 None => {
                     stream::write_frame(&mut stream, Kind::Hello, &ours.encode()).await?;
                     return Ok(EstablishedConnection { stream, received, ours, theirs, cluster });
                 }
-                Some(refusal) => {
-                    dialer.note_superseded(&ours, &theirs, &refusal);
+                Some(rejection) => {
+                    dialer.note_superseded(&ours, &theirs, &rejection);
                     if theirs.is_superseded_by(&ours) {
                         // The other node has to know which cluster supersedes its own.
                         stream::write_frame(&mut stream, Kind::Hello, &ours.encode()).await?;
                     }
-                    refusal
+                    rejection
                 }
             },
-            Err(refusal) => refusal,
+            Err(rejection) => rejection,
         };
         let (reader, writer) = tokio::io::split(stream);
-        stream::close_with_reason(reader, writer, BytesMut::new(), &refusal).await;
-        Err(CallError::Refused(refusal))
+        stream::close_with_reason(reader, writer, BytesMut::new(), &rejection).await;
+        Err(CallError::Refused(rejection))
     };
     let in_time = time::timeout(dialer.options.dial_deadline, handshake).await;
     let established =
-        in_time.unwrap_or_else(|_| Err(CallError::Unreachable("it sent no hello in time".into())))?;
+        in_time.unwrap_or_else(|_| Err(CallError::Unreachable("the handshake timed out".into())))?;
     if established.theirs.member != dialer.me.member {
         peers.member_connected(established.theirs.member, &established.theirs.advertise, from);
     }
     Ok(established)
 }
 
-/// Answers the requests of a node until its connection ends.
+/// Serves the requests on one inbound connection until the connection closes.
 async fn serve_connection<A, F>(
     established: EstablishedConnection,
     peers: Peers,
-    answer: A,
+    handle_request: A,
     slot: OwnedSemaphorePermit,
 ) where
     A: Fn(MemberId, Bytes) -> F,
@@ -143,21 +145,22 @@ async fn serve_connection<A, F>(
     let (member, name) = (established.theirs.member, established.theirs.name.clone());
     let options = peers.options();
     let outbox = Arc::new(Outbox { state: Mutex::default(), signal: Notify::new(), _slot: slot });
-    let mut handler = ServerHandler { member, answer, outbox, options };
+    let mut handler = ServerHandler { member, answer: handle_request, outbox, options };
     tracing::debug!(%member, name, "another node connected");
     match connection::drive(established, &mut handler, options).await {
         Ended::Lost(reason) => {
-            tracing::info!(%member, name, reason, "lost the connection of another node");
+            tracing::info!(%member, name, reason, "lost the connection from another node");
             peers.report_lost(member);
         }
         Ended::Refused(reason) => {
-            tracing::warn!(%member, name, reason, "refused a connection of another node");
+            tracing::warn!(%member, name, reason, "rejected a connection from another node");
         }
-        ended => tracing::debug!(%member, name, ?ended, "the connection of another node ended"),
+        ended => tracing::debug!(%member, name, ?ended, "the connection from another node was closed"),
     }
 }
 
-/// The answer to a request. A lazy one is sent together with the next prompt one.
+/// The body and urgency of a response. A non-urgent response is deferred and sent with the next urgent
+/// response.
 pub struct Reply(pub Bytes, pub Urgency);
 
 impl From<Bytes> for Reply {
@@ -166,7 +169,7 @@ impl From<Bytes> for Reply {
     }
 }
 
-/// The answering side of a connection.
+/// The server side of a connection: dispatches requests and writes their responses.
 struct ServerHandler<'a, A> {
     member: MemberId,
     answer: A,
@@ -174,12 +177,12 @@ struct ServerHandler<'a, A> {
     options: &'a PeerOptions,
 }
 
-/// Answers that wait to be written, and counts of the requests that are being answered.
+/// The queued responses of one connection, with counters for its requests in progress.
 struct Outbox {
     state: Mutex<OutboxState>,
     signal: Notify,
-    /// Held until the last answer is given, so that requests of closed connections count against
-    /// the limit as well.
+    /// Permit that limits the number of inbound connections. It is held until the last request completes, so
+    /// that a closed connection with running requests still counts.
     _slot: OwnedSemaphorePermit,
 }
 
@@ -187,14 +190,15 @@ struct Outbox {
 struct OutboxState {
     answers: VecDeque<(u64, Kind, Bytes)>,
     answers_bytes: usize,
-    /// So many of the answers, up to the last prompt one, are to be written.
+    /// Number of responses at the front of the queue that are ready to be written. The remaining responses
+    /// are deferred.
     due: usize,
     requests: usize,
     requests_bytes: usize,
 }
 
-/// A request that is being answered. If it is dropped without an answer, the other node receives
-/// [`Kind::NoAnswer`].
+/// A request in progress. Dropping it queues the response, or a [`FrameKind::NoAnswer`] frame if no response
+/// was set.
 struct Request {
     number: u64,
     bytes: usize,
@@ -248,7 +252,8 @@ where
 }
 
 impl Outbox {
-    /// Starts a request, or refuses it if too many are being answered.
+    /// Registers a new request. If too many requests are in progress, queues a `Busy` response and returns
+    /// `None`.
     fn begin(self: &Arc<Self>, number: u64, bytes: usize, options: &PeerOptions) -> Option<Request> {
         let mut state = self.lock();
         let too_many = state.requests >= options.calls_limit;
@@ -292,7 +297,7 @@ impl Drop for Request {
         let (kind, body) = match self.answer.take() {
             Some(answer) if answer.0.len() <= BODY_LIMIT => (Kind::Answer, answer),
             Some(answer) => {
-                let reason = format!("an answer of {} bytes is too large to be sent", answer.0.len());
+                let reason = format!("a response of {} bytes is too large to be sent", answer.0.len());
                 (Kind::NoAnswer, Bytes::from(reason).into())
             }
             None => (Kind::NoAnswer, Bytes::from_static(b"the other node dropped the request").into()),
@@ -307,7 +312,7 @@ impl Drop for Request {
     }
 }
 
-/// Recent refusals, by address and reason.
+/// The source addresses and reasons of recently rejected connections, used to suppress duplicate log lines.
 #[derive(Default)]
 struct Refusals(Mutex<BTreeSet<(IpAddr, String)>>);
 

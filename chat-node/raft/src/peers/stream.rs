@@ -1,4 +1,4 @@
-//! Opens and closes the stream of a connection: TLS, the first frame and the last one.
+//! Sets up and closes the stream of a connection: TLS, and the first and last frames.
 
 use std::{io, time::Duration};
 
@@ -17,9 +17,9 @@ use super::{
     net::Stream,
 };
 
-/// Time for a goodbye to be delivered.
+/// Timeout for delivering the final `Goodbye` frame when a connection is closed.
 const GOODBYE_DEADLINE: Duration = Duration::from_secs(1);
-/// Buffer size for bytes that are read and ignored.
+/// Size of the buffer used to discard incoming bytes while a connection is closing.
 const IGNORED_BYTES: usize = 16 << 10;
 
 pub(super) async fn connect_tls(stream: Stream, tls: Option<&Tls>) -> Result<Stream, CallError> {
@@ -37,7 +37,7 @@ pub(super) async fn accept_tls(stream: Stream, tls: Option<&Tls>) -> Result<Stre
     Ok(Box::new(secured.map_err(|error| failed(&error))?))
 }
 
-/// Reads the first frame of the other side. Bytes that follow it are left in `received`.
+/// Reads the peer's first frame. Any bytes that follow the frame are left in `received`.
 pub(super) async fn first_frame(stream: &mut Stream, received: &mut BytesMut) -> Result<Frame, CallError> {
     loop {
         match frame::take(received, HELLO_LIMIT) {
@@ -63,17 +63,20 @@ pub(super) async fn write_frame(stream: &mut Stream, kind: Kind, body: &[u8]) ->
     written.await.map_err(|error| failed(&error))
 }
 
-/// Writes the remaining bytes and a goodbye with the reason, then waits for the other side to
-/// close. A socket that is closed with unread bytes is reset, and the goodbye would be lost.
+/// Closes a connection gracefully: writes `unsent` and a `Goodbye` frame with `reason`, then waits for the
+/// peer to close.
+///
+/// Incoming bytes are discarded meanwhile. Closing a socket with unread bytes would reset it and lose the
+/// `Goodbye` frame.
 pub(super) async fn close_with_reason(
     mut reader: ReadHalf<Stream>,
     mut writer: WriteHalf<Stream>,
-    mut left: BytesMut,
+    mut unsent: BytesMut,
     reason: &str,
 ) {
-    frame::put(&mut left, 0, Kind::Goodbye, reason.as_bytes());
+    frame::put(&mut unsent, 0, Kind::Goodbye, reason.as_bytes());
     let writing = async {
-        writer.write_all_buf(&mut left).await?;
+        writer.write_all_buf(&mut unsent).await?;
         writer.shutdown().await
     };
     let mut ignored = vec![0; IGNORED_BYTES];
@@ -82,8 +85,8 @@ pub(super) async fn close_with_reason(
     let _ = time::timeout(GOODBYE_DEADLINE, async { tokio::join!(writing, reading) }).await;
 }
 
-/// A TLS error means that the other side's certificate is not accepted; all other errors are the
-/// network's.
+/// Converts an I/O error to a `CallError`. A TLS error, such as an untrusted certificate, becomes `Refused`.
+/// All other errors become `Unreachable`.
 fn failed(error: &io::Error) -> CallError {
     if error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<rustls::Error>) {
         return CallError::Refused(format!("the TLS handshake failed: {error}"));

@@ -1,4 +1,5 @@
-//! Keeps the holdings that a node reports true to its disk: they never show more than a crash would leave.
+//! Keeps the history that a node reports consistent with its disk. A node never reports more history than
+//! would survive a crash.
 
 use std::{
     collections::BTreeMap,
@@ -23,19 +24,19 @@ use crate::{
     threads,
 };
 
-/// Time for which the offer of a snapshot waits for the leader's directive.
+/// Maximum time that an incoming snapshot waits for the leader to say which history this node must keep.
 const DIRECTIVE_TIMEOUT: Duration = Duration::from_secs(5);
 const DIRECTIVE_INTERVAL: Duration = Duration::from_millis(100);
 
 impl State {
-    /// Reads the catalogs and imports of a data directory with this many groups.
+    /// Loads the split history state from the history catalogs and pending imports in `store`.
     pub(crate) fn read(
         store: &SnapshotStore,
         me: MemberId,
-        groups: usize,
-        is_on: bool,
+        group_count: usize,
+        is_enabled: bool,
     ) -> Result<Self, String> {
-        let read = |id: ShardId| {
+        let load_shard = |id: ShardId| {
             let mut shard = Shard {
                 has_import_file: !store.import(id).is_ok_and(|chunks| chunks.is_empty()),
                 import: complete_import(store, id),
@@ -48,22 +49,27 @@ impl State {
         let mut state = Self {
             me: me.0,
             now: Duration::ZERO,
-            is_split: is_on,
+            is_split: is_enabled,
             heard_split_at: None,
             free_bytes: store.free_bytes().unwrap_or(0),
-            shards: (0..).map(ShardId).take(groups).map(read).collect::<Result<_, String>>()?,
+            shards: (0..).map(ShardId).take(group_count).map(load_shard).collect::<Result<_, String>>()?,
             others: BTreeMap::new(),
         };
         state.is_split |= state.lacks_any();
         Ok(state)
     }
 
-    /// Like [`Node::admit_snapshot`], for a received one with this cutoff, of which this node has `skipped` a part.
+    /// Checks that a received snapshot omits no history that this node must keep, and records the snapshot's
+    /// `cutoff`.
+    ///
+    /// The snapshot has no history up to `cutoff`. `skipped` is the part that this node chose not to
+    /// download. See [`Node::prepare_snapshot_save`] for local snapshots.
     fn admit_received(&mut self, shard: ShardId, cutoff: Cutoff, skipped: Cutoff) -> Result<(), String> {
         if skipped.position > self.shard(shard).skippable().position {
             return Err(SnapshotError::DropsNeededHistory { shard }.to_string());
         }
-        // A node without the option copies the rest only once it knows that all fits.
+        // If history is missing, enter split mode even if the option is disabled. The node then copies the
+        // missing history only once it knows that all of it fits.
         self.is_split |= !cutoff.is_none();
         self.shard_mut(shard).receiving = cutoff;
         Ok(())
@@ -71,7 +77,10 @@ impl State {
 }
 
 impl Shard {
-    /// A member that is to hold its history need not get more of it.
+    /// Returns the position up to which this node may omit history from a received snapshot.
+    ///
+    /// A member that was told to hold its current history may also omit older history, unless it has a
+    /// complete copy.
     fn skippable(&self) -> Cutoff {
         let Holding { cutoff, end, .. } = self.holding();
         let is_whole_copy = cutoff.is_none() && !end.is_none();
@@ -82,56 +91,73 @@ impl Shard {
         }
     }
 
+    /// Records the history that `catalog` lists as stored, unless a later snapshot is already recorded.
     fn note(&mut self, catalog: &Catalog) {
-        if catalog.index >= self.stored.0 {
+        if catalog.index >= self.snapshot_index {
             let end = Cutoff { position: catalog.through, lineage: catalog.lineage };
-            let holding =
+            self.snapshot_index = catalog.index;
+            self.stored =
                 Holding { cutoff: catalog.cutoff, end, bytes: catalog.bytes(), ..Holding::default() };
-            self.stored = (catalog.index, holding);
         }
     }
 }
 
 impl Node {
-    /// To be called before this node saves a snapshot. The directive may have changed since it was prepared.
+    /// Checks that a snapshot deletes no history that this node must keep. Must be called before the snapshot
+    /// is saved.
+    ///
+    /// The check is needed because the leader's instructions may have changed since the snapshot was built.
+    /// On success, the history to be deleted is immediately reported as missing. Returns the snapshot's
+    /// history catalog, if it has one.
     pub(crate) fn admit_snapshot(&self, new: &NewSnapshot) -> Result<Option<Catalog>, SnapshotError> {
         let first = new.new_chunks.first().filter(|chunk| chunk.reference().is_catalog());
         let Some(catalog) = first.and_then(|chunk| Catalog::decode(&chunk.bytes).ok()) else {
             return Ok(None);
         };
-        let (shard, mut state) = (new.meta.shard, self.history());
+        let shard = new.meta.shard;
+        let mut state = self.history();
         let released =
             if let Duty::Release(mark) = self.duty_by(&state, shard) { mark } else { Cutoff::default() };
-        let own = state.shard_mut(shard);
-        if catalog.cutoff.position > own.holding().cutoff.max(released).position {
+        let local = state.shard_mut(shard);
+        // The snapshot may omit history that is already missing, or that the leader has released.
+        let max_cutoff = local.holding().cutoff.max(released);
+        if catalog.cutoff.position > max_cutoff.position {
             return Err(SnapshotError::DropsNeededHistory { shard });
         }
-        own.saving = own.saving.max(catalog.cutoff);
+        local.saving = local.saving.max(catalog.cutoff);
         Ok(Some(catalog))
     }
 
+    /// Records the history in a snapshot that was saved. Also removes the shard's backup import if it is no
+    /// longer needed.
     pub(crate) async fn snapshot_saved(&self, shard: ShardId, catalog: &Catalog) {
-        let ends_import = {
+        let should_end_import = {
             let mut state = self.history();
-            let own = state.shard_mut(shard);
-            own.note(catalog);
-            own.saving = Cutoff::default();
-            let is_useless = own.has_import_file
-                && !own.import.as_ref().is_some_and(|import| import.precedes(catalog.cutoff));
-            is_useless && state.is_readable(shard)
+            let local = state.shard_mut(shard);
+            local.note(catalog);
+            local.saving = Cutoff::default();
+            let import_extends_history =
+                local.import.as_ref().is_some_and(|import| import.precedes(catalog.cutoff));
+            let has_obsolete_import = local.has_import_file && !import_extends_history;
+            has_obsolete_import && state.is_readable(shard)
         };
+        if !should_end_import {
+            return;
+        }
         let store = self.snapshots.clone();
-        if ends_import
-            && let Some(Ok(())) = threads::run(&*self.settings.threads, move || store.end_import(shard)).await
-        {
+        if let Some(Ok(())) = threads::run(&*self.settings.threads, move || store.end_import(shard)).await {
             let mut state = self.history();
-            let own = state.shard_mut(shard);
-            (own.has_import_file, own.import) = (false, None);
+            let local = state.shard_mut(shard);
+            local.has_import_file = false;
+            local.import = None;
         }
     }
 
-    /// The history that this node leaves out of a snapshot that it is offered. A new member of a large room could not
-    /// store all, and would serve late. It copies its own shards afterwards.
+    /// Returns the position up to which this node skips history when it downloads a snapshot.
+    ///
+    /// A new member of a large room could not store all history, and downloading it would delay startup. The
+    /// member copies the history of its assigned shards later. Fails if the leader's instructions do not
+    /// arrive in time.
     pub(crate) async fn history_to_skip(&self, shard: ShardId) -> Result<Cutoff, String> {
         let waiting = async {
             loop {
@@ -142,19 +168,23 @@ impl Node {
             }
         };
         let cutoff = time::timeout(DIRECTIVE_TIMEOUT, waiting).await;
-        cutoff.map_err(|_| "this node does not know yet which history it is to keep".to_owned())
+        cutoff.map_err(|_| "the leader has not yet told this node which history to keep".to_owned())
     }
 
-    /// `None` while that is unknown.
+    /// Returns the position up to which a snapshot download may skip history, or `None` if the leader has
+    /// sent no recent instructions.
     fn skippable(&self, state: &State, shard: ShardId) -> Option<Cutoff> {
         if self.group(shard).is_none() || !state.is_room_split() || self.votes_in(shard) {
             return Some(Cutoff::default());
         }
-        let own = state.shard(shard);
-        own.directive.filter(|(at, _)| state.is_fresh(*at)).map(|_| own.skippable())
+        let local = state.shard(shard);
+        let has_fresh_directive = local.directive.is_some_and(|(received_at, _)| state.is_fresh(received_at));
+        has_fresh_directive.then(|| local.skippable())
     }
 
-    /// Saves the snapshot that a member has sent. It is one piece of work, which a lost connection cannot end halfway.
+    /// Saves the snapshot received from member `from`, and records the history that it contains.
+    ///
+    /// Both steps run as one job, so a lost connection cannot cancel the work halfway.
     pub(crate) async fn save_received(
         &self,
         from: MemberId,
@@ -163,11 +193,11 @@ impl Node {
         let (store, shared) = (self.snapshots.clone(), Arc::clone(&self.history));
         let save = move |receiver: &mut SnapshotReceiver| {
             let Some((cutoff, skipped)) = receiver.cutoffs() else { return receiver.complete(from) };
-            let state = || shared.lock().unwrap_or_else(PoisonError::into_inner);
-            state().admit_received(shard, cutoff, skipped)?;
+            let lock_state = || shared.lock().unwrap_or_else(PoisonError::into_inner);
+            lock_state().admit_received(shard, cutoff, skipped)?;
             let saved = receiver.complete(from);
             if let Ok(catalog) = Catalog::newest(&store, shard) {
-                let mut state = state();
+                let mut state = lock_state();
                 state.shard_mut(shard).note(&catalog);
                 state.shard_mut(shard).receiving = Cutoff::default();
             }
@@ -176,14 +206,16 @@ impl Node {
         self.with_snapshot_receiver(shard, save).await
     }
 
-    /// A snapshot may be on the disk although saving it has failed.
+    /// Re-reads the shard's history catalog after saving a snapshot failed, because the snapshot may be on
+    /// disk anyway.
     pub(crate) async fn snapshot_failed(&self, shard: ShardId) {
         let store = self.snapshots.clone();
         if let Some(Ok(catalog)) =
             threads::run(&*self.settings.threads, move || Catalog::newest(&store, shard)).await
         {
             let mut state = self.history();
-            // It may not be durable, so it must not add to the holding.
+            // The snapshot may not be durable. Report the history that it deletes, but not the history that
+            // it adds.
             state.shard_mut(shard).saving = catalog.cutoff;
         }
     }

@@ -1,5 +1,7 @@
-//! The members' exchange of directives and holdings. A room in which every node keeps all history needs it only for a
-//! change of voters.
+//! The periodic exchange in which leaders say which history to keep (directives), and members report which
+//! history they store (holdings).
+//!
+//! If every node keeps all history, the exchange runs only while the voters change.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +9,11 @@ use chat_entry::ids::{MemberId, ShardId};
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 
-use super::{leader::Decision, state::Shard, status::stored};
+use super::{
+    leader::Decision,
+    state::{MemberReport, Shard},
+    status::stored,
+};
 use crate::{
     messages::{Answer, Directive, Request},
     node::Node,
@@ -15,36 +21,41 @@ use crate::{
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A member that does not answer must not delay the next round.
+/// Timeout for a member's response. It is shorter than the exchange interval, so that an unresponsive member
+/// does not delay the next round.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(900);
 
-/// Runs until it is dropped.
+/// Periodically exchanges information about stored history with the other members. Runs until the future is
+/// dropped.
 pub(crate) async fn exchange_holdings(node: Arc<Node>) {
     let mut has_warned = false;
     loop {
-        let is_on = node.settings.split.borrow().is_on;
-        let (is_in_use, awaits_promotion) = {
+        let is_enabled = node.settings.split.borrow().is_on;
+        let needs_exchange;
+        let is_in_use;
+        {
             let mut state = node.history();
-            state.is_split |= is_on;
-            let awaits = |shard: &Shard| {
-                !shard.holding().end.is_none()
-                    && shard.decision.as_ref().is_some_and(Decision::awaits_promotion)
+            state.is_split |= is_enabled;
+            let awaits_promotion = |shard: &Shard| {
+                let has_segments = !shard.holding().end.is_none();
+                has_segments && shard.decision.as_ref().is_some_and(Decision::awaits_promotion)
             };
-            (state.is_in_use(), state.shards.iter().any(awaits))
-        };
+            is_in_use = state.is_in_use();
+            needs_exchange = is_in_use || state.shards.iter().any(awaits_promotion);
+        }
         let mut others = node.members();
-        others.retain(|id, _| *id != node.me.0 && (is_in_use || awaits_promotion));
+        others.retain(|id, _| *id != node.me.0 && needs_exchange);
         node.history().others.retain(|id, _| others.contains_key(id));
         join_all(others.keys().map(|id| node.ask_holdings(*id))).await;
         node.place_shards();
         if is_in_use {
             node.measure_free_space().await;
         }
-        let shortfall = if is_on { 0 } else { node.end_split() };
+        let shortfall = if is_enabled { 0 } else { node.end_split() };
         if shortfall > 0 && !has_warned {
             tracing::warn!(
                 missing_bytes = shortfall,
-                "history stays split, since all of it does not fit on this disk: give the node a larger volume"
+                "history stays split, because the full history does not fit on this disk: give the node a larger volume"
             );
         }
         has_warned = shortfall > 0;
@@ -63,7 +74,7 @@ impl Node {
             }
         };
         if let Answer::Holdings(holdings) = self.ask(MemberId(member), &request, ANSWER_TIMEOUT).await {
-            self.history().others.insert(member, (self.now(), holdings));
+            self.history().others.insert(member, MemberReport { received_at: self.now(), holdings });
         }
     }
 
@@ -83,7 +94,9 @@ impl Node {
     fn place_shards(&self) {
         let is_split = self.history().is_room_split();
         let mut placed = if is_split { self.even_placement(None) } else { Vec::new() }.into_iter();
-        self.history().shards[1..].iter_mut().for_each(|shard| shard.placement = placed.next());
+        for shard in &mut self.history().shards[1..] {
+            shard.placement = placed.next();
+        }
     }
 
     async fn measure_free_space(&self) {
@@ -93,11 +106,14 @@ impl Node {
         }
     }
 
-    /// Lets this node copy all history, if that fits: otherwise a wrong setting would fill every disk of the room. Returns
-    /// the missing bytes.
+    /// Leaves split history mode if the full history fits on this node's disk. The node then copies the
+    /// missing history.
+    ///
+    /// The check prevents a configuration mistake from filling every disk of the room. Returns the number of
+    /// additional bytes needed, or 0 if there is no known shortfall.
     fn end_split(&self) -> u64 {
         let mut state = self.history();
-        // The size of a shard is known only from a member that has it.
+        // The size of a shard's history is known only if a reachable member has all of it.
         if !state.is_split || !self.shards().all(|shard| state.is_readable(shard)) {
             return 0;
         }

@@ -1,4 +1,5 @@
-//! Takes the history of a shard from a backup, in a room that was restored without it. The calls block on the disk.
+//! Imports a shard's history from a backup into a room that was restored without that history. All functions
+//! block on disk I/O.
 
 use std::sync::Arc;
 
@@ -13,13 +14,15 @@ use contract::backup::size_text;
 use crate::{admin::AdminError, node::Node};
 
 pub enum ImportProgress {
-    /// This node takes the history, and lacks these chunks. Without any, it waits for its next snapshot.
+    /// The import is in progress, and the listed chunks are still missing. If the list is empty, the node's
+    /// next snapshot completes the import.
     Needs(Vec<ChunkRef>),
-    /// A member has the history in its snapshot.
+    /// The import is complete: a member's snapshot contains the history.
     Done,
 }
 
-/// The catalog of a shard's import, if all its chunks are on the disk.
+/// Returns the catalog of the history being imported for `shard`, or `None` unless all of its chunks are on
+/// disk.
 pub(super) fn complete_import(store: &SnapshotStore, shard: ShardId) -> Option<Arc<Catalog>> {
     let chunks = store.import(shard).ok()?;
     let catalog = Catalog::read(store, shard, chunks.first()?).ok()?;
@@ -27,7 +30,7 @@ pub(super) fn complete_import(store: &SnapshotStore, shard: ShardId) -> Option<A
 }
 
 impl Node {
-    /// Begins or continues the import of the segments in a catalog.
+    /// Starts or resumes importing the history segments listed in `catalog` from a backup.
     pub fn import_history(&self, shard: ShardId, catalog: Catalog) -> Result<ImportProgress, AdminError> {
         if self.group(shard).is_none() {
             return Err(AdminError::Refused(format!("the room has no shard {shard}")));
@@ -36,25 +39,28 @@ impl Node {
             return Ok(ImportProgress::Done);
         }
         let cutoff = self.history().shard(shard).holding().cutoff;
-        // A backup of a later lineage is of another restore, which has used the same positions for other messages.
-        if !catalog.precedes(cutoff) || catalog.lineage != cutoff.lineage {
+        // A backup with a later lineage comes from another restore, which used the same positions for other messages.
+        let continues_local_history = catalog.precedes(cutoff) && catalog.lineage == cutoff.lineage;
+        if !continues_local_history {
             return Err(AdminError::Refused(format!(
-                "this is not the history that shard {shard} lacks: name the backup from which the room was restored"
+                "this backup does not contain the missing history of shard {shard}: name the backup from which the room was restored"
             )));
         }
-        let (store, new) = (&self.snapshots, catalog.encode());
-        let chunks = [vec![new.reference()], catalog.files()].concat();
+        let store = &self.snapshots;
+        let catalog_chunk = catalog.encode();
+        let chunks = [vec![catalog_chunk.reference()], catalog.files()].concat();
         let missing = store.absent(shard, &chunks[1..])?;
         let bytes = missing.iter().map(|chunk| chunk.bytes).sum();
         if !store.has_space_for(bytes) {
             return Err(AdminError::Failed(format!(
-                "its disk has no space for {} of shard {shard}: use larger volumes, or more nodes",
+                "the node's disk has no space for {} of shard {shard}: use larger volumes, or more nodes",
                 size_text(bytes)
             )));
         }
-        if !store.import(shard).is_ok_and(|begun| begun == chunks) {
+        let is_already_started = store.import(shard).is_ok_and(|started| started == chunks);
+        if !is_already_started {
             if !matches!(self.history_duty(shard), Duty::Keep(_)) {
-                return Err(AdminError::Failed(format!("it does not store shard {shard}")));
+                return Err(AdminError::Failed(format!("the node does not store shard {shard}")));
             }
             let meta = SnapshotMeta {
                 shard,
@@ -64,17 +70,20 @@ impl Node {
             };
             store.begin_import(&meta, &chunks)?;
         }
-        store.receive_chunk(shard, &chunks[0], new.bytes)?;
+        store.receive_chunk(shard, &chunks[0], catalog_chunk.bytes)?;
         let mut state = self.history();
-        let own = state.shard_mut(shard);
-        (own.has_import_file, own.import) = (true, missing.is_empty().then(|| catalog.into()));
+        let local = state.shard_mut(shard);
+        local.has_import_file = true;
+        local.import = missing.is_empty().then(|| catalog.into());
         Ok(ImportProgress::Needs(missing))
     }
 
-    /// Stores a chunk that [`Self::import_history`] has asked for.
+    /// Stores a chunk that [`Self::import_history`] reported as missing.
     pub fn import_chunk(&self, shard: ShardId, name: &str, bytes: Vec<u8>) -> Result<(), AdminError> {
         let chunk = self.snapshots.import(shard)?.into_iter().find(|chunk| chunk.name() == name);
-        let chunk = chunk.ok_or_else(|| AdminError::Failed("it expects no such chunk".to_owned()))?;
+        let chunk = chunk.ok_or_else(|| {
+            AdminError::Failed("the chunk is not part of the node's current import".to_owned())
+        })?;
         Ok(self.snapshots.receive_chunk(shard, &chunk, bytes)?)
     }
 }

@@ -1,4 +1,5 @@
-//! The decisions of a shard's leader: which members keep its history, which release it, and which may get a vote.
+//! The decisions of a shard's leader: which members keep the shard's history, which may delete it, and which
+//! learners may be promoted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,7 @@ use crate::{
 pub(super) struct Decision {
     version: (u64, u64),
     voters: BTreeSet<u64>,
-    /// The voters that the shard is to have.
+    /// The members that should be the shard's voters, and must therefore keep its full history.
     keepers: BTreeSet<u64>,
     mark: Cutoff,
     may_release: bool,
@@ -41,81 +42,100 @@ impl Decision {
 }
 
 impl Node {
-    /// Decides for a shard that this node leads, and whose voters are to be `keepers`.
-    pub(crate) fn direct_history(&self, shard: ShardId, group: &Group, keepers: BTreeSet<u64>) {
-        let (own_term, voters, is_settled) = {
+    /// Decides which members keep or delete the history of `shard`, which this node leads.
+    ///
+    /// `target_voters` are the members that should be the shard's voters.
+    pub(crate) fn direct_history(&self, shard: ShardId, group: &Group, target_voters: BTreeSet<u64>) {
+        let (current_term, voters, is_settled) = {
             let metrics = group.raft.metrics();
             let metrics = metrics.borrow_watched();
             let is_settled = has_committed_in_term(&metrics) && is_membership_committed(&metrics);
             (metrics.current_term, metrics.membership_config.voter_ids().collect::<BTreeSet<_>>(), is_settled)
         };
-        let is_full =
+        let has_enough_voters =
             self.tolerated_failures().is_some_and(|failures| voters.len() >= full_voter_count(failures));
         let mut state = self.history();
         let (known, fresh, is_split) = (state.known(shard), state.fresh(shard), state.is_room_split());
-        let own = state.shard_mut(shard);
-        let before = own.decision.take().filter(|before| before.version.0 == own_term);
-        // It never falls, since a member may follow an earlier directive at any time.
-        let mut mark = before.as_ref().map(|before| before.mark).unwrap_or_default();
+        let local = state.shard_mut(shard);
+        let previous = local.decision.take().filter(|previous| previous.version.0 == current_term);
+        // The cutoff never decreases, because a member may act on an earlier directive at any time.
+        let mut mark = previous.as_ref().map(|previous| previous.mark).unwrap_or_default();
         mark = known.values().map(|holding| holding.cutoff).fold(mark, Cutoff::max);
         if is_split {
-            let ends = voters.union(&keepers).filter_map(|id| Some(known.get(id)?.end));
+            let ends = voters.union(&target_voters).filter_map(|id| Some(known.get(id)?.end));
             mark = mark.max(ends.min().unwrap_or_default());
         }
-        let has_all = |holding: &Holding| holding.cutoff.is_none() && holding.end.position >= mark.position;
-        let may_release =
-            is_split && is_settled && is_full && voters.iter().all(|id| fresh.get(id).is_some_and(has_all));
-        own.decisions += u64::from(before.is_none_or(|before| before.keepers != keepers));
-        let decision = Decision { version: (own_term, own.decisions), voters, keepers, mark, may_release };
+        let has_full_history =
+            |holding: &Holding| holding.cutoff.is_none() && holding.end.position >= mark.position;
+        let may_release = is_split
+            && is_settled
+            && has_enough_voters
+            && voters.iter().all(|id| fresh.get(id).is_some_and(has_full_history));
+        local.decisions += u64::from(previous.is_none_or(|previous| previous.keepers != target_voters));
+        let decision = Decision {
+            version: (current_term, local.decisions),
+            voters,
+            keepers: target_voters,
+            mark,
+            may_release,
+        };
         let directive = decision.directive(shard, self.me.0);
-        own.decision = Some(decision);
-        state.follow(directive, own_term);
+        local.decision = Some(decision);
+        state.follow(directive, current_term);
     }
 
     pub(crate) fn stop_directing_history(&self, shard: ShardId) {
         self.history().shard_mut(shard).decision = None;
     }
 
-    /// Whether the learners among these voters have as much history as the best voter, and know that they must keep it.
+    /// Returns whether the learners in `voters` have copied enough history to be promoted.
+    ///
+    /// Each learner must have as much history as the most complete current voter. It must also have
+    /// acknowledged that it has to keep that history.
     pub(crate) fn have_history(&self, shard: ShardId, voters: &BTreeSet<u64>) -> bool {
         #[cfg(feature = "mutations")]
         if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::PromotionBeforeCopy) {
             return true;
         }
         let state = self.history();
-        // Nothing is released while a voter has no segments. Members of earlier versions, which cannot answer, exist only
-        // in such rooms.
+        // No history is released while a voter has no segments. Members of earlier versions, which cannot
+        // report their history, exist only in rooms without segments.
         if state.shard(shard).holding().end.is_none() {
             return true;
         }
         let Some(decision) = &state.shard(shard).decision else { return false };
         let fresh = state.fresh(shard);
-        let best = decision.voters.iter().filter_map(|id| Some(fresh.get(id)?.cutoff.position)).min();
+        let lowest_voter_cutoff =
+            decision.voters.iter().filter_map(|id| Some(fresh.get(id)?.cutoff.position)).min();
         voters.difference(&decision.voters).all(|id| {
             decision.keepers.contains(id)
                 && fresh.get(id).is_some_and(|holding| {
                     holding.follows == decision.version
-                        && Some(holding.cutoff.position) <= best
+                        && Some(holding.cutoff.position) <= lowest_voter_cutoff
                         && holding.end.position >= decision.mark.position
                 })
         })
     }
 
-    /// The voters that a shard should have instead of the present ones; `None` unless its history is split.
-    pub(crate) fn placed_voters(&self, shard: ShardId, present: &BTreeSet<u64>) -> Option<BTreeSet<u64>> {
+    /// Returns the voters that `shard` should have, given its `current` voters. Returns `None` unless the
+    /// shard's history is split across members.
+    pub(crate) fn placed_voters(&self, shard: ShardId, current: &BTreeSet<u64>) -> Option<BTreeSet<u64>> {
         let state = self.history();
-        let placed = state.shard(shard).placement.as_ref().filter(|(found, _)| found == present);
+        let placed = state.shard(shard).placement.as_ref().filter(|(found, _)| found == current);
         (state.is_room_split() && !shard.is_directory())
-            .then(|| placed.map_or(present, |(_, chosen)| chosen).clone())
+            .then(|| placed.map_or(current, |(_, chosen)| chosen).clone())
     }
 
-    /// For each channel shard: its voters, and those that it should have in a room `without` a member.
-    pub(super) fn even_placement(&self, without: Option<u64>) -> Vec<(BTreeSet<u64>, BTreeSet<u64>)> {
+    /// Computes an even distribution of voters over the members. Returns the current and the target voters of
+    /// each channel shard.
+    ///
+    /// The `excluded` member is treated as if it had left the room.
+    pub(super) fn even_placement(&self, excluded: Option<u64>) -> Vec<(BTreeSet<u64>, BTreeSet<u64>)> {
         let Some(tolerate) = self.tolerated_failures() else { return Vec::new() };
         // A member copies history only once its workers run.
         let (members, serving) =
             (self.members(), self.failure_detector().live_members().incarnations.clone());
-        let staying = members.iter().filter(|(id, node)| !node.leaving && Some(**id) != without);
+        let staying = members.iter().filter(|(id, node)| !node.leaving && Some(**id) != excluded);
         let candidates: BTreeMap<_, _> = staying
             .map(|(id, node)| {
                 (
@@ -124,10 +144,10 @@ impl Node {
                 )
             })
             .collect();
-        let present: Vec<_> =
+        let current: Vec<_> =
             self.groups[1..].iter().map(|group| group.joint_config().pop().unwrap_or_default()).collect();
         let chosen =
-            even_placement::voters(&present, &candidates, |members| target_voter_count(tolerate, members));
-        present.into_iter().zip(chosen).collect()
+            even_placement::voters(&current, &candidates, |members| target_voter_count(tolerate, members));
+        current.into_iter().zip(chosen).collect()
     }
 }

@@ -1,16 +1,24 @@
-//! Split history: the voters of a shard store its history, and its learners only the newest segments.
+//! Split history: the voters of a shard store its full message history, and its learners store only the
+//! latest segments.
 //!
-//! Once a second the members exchange what they hold (`exchange.rs`). With that, the leader of each shard sends a
-//! *directive*: keep the history, or release it up to a *mark* that all voters have in segments (`leader.rs`). Two rules
-//! keep the history on the voters:
+//! Once per second, the members exchange *holdings*, which report the range of history that each member
+//! stores (`exchange.rs`). Based on these reports, the leader of each shard sends each member a *directive*
+//! (`leader.rs`). A directive tells the member to keep the history, or to release (delete) it up to a *mark*.
+//! The mark is a position up to which all voters have the history in segments.
 //!
-//! - A learner gets its vote only after it has answered a directive to keep with a whole copy.
-//! - A member drops segments only under a directive to release, and reports them as gone before they are (`disk.rs`).
+//! Two rules ensure that the voters always have the history:
 //!
-//! Each node has the option in its own file, since neither rule depends on it.
+//! - A learner is promoted only after it has acknowledged a directive to keep the history, and reports a
+//!   complete copy.
+//! - A member deletes segments only under a directive to release them. It reports the segments as missing
+//!   before it deletes them (`disk.rs`).
 //!
-//! `state.rs` has what a node knows, and `status.rs` what it tells of it. `replicas.rs` reads the segments of other
-//! members, and `import.rs` takes those of a backup.
+//! Neither rule depends on the split history option, so each node reads the option from its own configuration
+//! file.
+//!
+//! `state.rs` holds what this node knows about all members' history, and `status.rs` reports it to
+//! administrators. `replicas.rs` reads segments from other members, and `import.rs` imports segments from a
+//! backup.
 
 mod disk;
 mod exchange;

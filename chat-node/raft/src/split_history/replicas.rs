@@ -1,4 +1,5 @@
-//! Lets a node read the history of the other members: for pages and backups, and to copy or repair its own.
+//! Reads history from other members. This serves history queries and backups, and lets a node copy or repair
+//! its own history.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -17,15 +18,16 @@ use crate::{
     threads,
 };
 
-/// Other messages are sent between two reads.
+/// Maximum number of bytes read from a member in one request. Limiting the size lets other messages be sent
+/// between reads.
 const PIECE_BYTES: u32 = 256 << 10;
-/// Short enough for a page to ask another member in time.
+/// Timeout for reading from a member. It is short enough for a history query to fall back to another member.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The members of the room, as the threads of history use them.
+/// Gives the threads that read and write message history access to the history on other Raft members.
 pub struct Members {
     pub node: Arc<Node>,
-    /// That of the node.
+    /// A handle to the tokio runtime on which the Raft node runs.
     pub runtime: Handle,
 }
 
@@ -54,7 +56,7 @@ struct Peer {
 
 impl Peer {
     fn failed(&self, answer: &Answer) -> ChunkError {
-        let reason = if let Answer::Failed(reason) = answer { reason } else { "unexpected answer" };
+        let reason = if let Answer::Failed(reason) = answer { reason } else { "unexpected response" };
         ChunkError::Unavailable(format!("cannot read the history of member {}: {reason}", hex(self.member.0)))
     }
 }
@@ -94,7 +96,8 @@ impl Node {
         self.read_disk(move |store| store.catalog(shard).map(Answer::Catalog)).await
     }
 
-    /// Answers with the first piece of the range.
+    /// Handles another member's request to read `range` of a chunk. The response contains at most
+    /// `MAX_READ_BYTES` from the start of the range.
     pub(crate) async fn read_for_member(&self, shard: ShardId, chunk: ChunkRef, range: Range<u64>) -> Answer {
         let piece = range.start..range.end.min(range.start.saturating_add(PIECE_BYTES.into()));
         self.read_disk(move |store| {

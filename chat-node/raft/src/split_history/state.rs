@@ -1,4 +1,5 @@
-//! The history that this node and the other members store, and the duty that follows for this one.
+//! Tracks which history this node and the other members store, and derives what this node must keep or
+//! delete.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,52 +16,64 @@ use crate::{
     node::Node,
 };
 
-/// Time for which an answer or a directive counts as present.
+/// Time for which a member's report or a leader's instruction is considered up to date.
 const FRESH_FOR: Duration = Duration::from_secs(4);
 
-/// The keys of the node's file. They may change while it runs.
+/// The split history settings from the node's configuration file. They can change at runtime.
 #[derive(Clone, Debug, Default)]
 pub struct SplitOptions {
     pub is_on: bool,
-    /// The cluster whose missing history is given up.
+    /// The ID of the cluster whose missing history an administrator has accepted as lost, if any.
     pub abandon_history_of: Option<String>,
 }
 
 pub(crate) struct State {
     pub(super) me: u64,
-    /// Time at which the state was locked.
+    /// The current monotonic time, updated whenever the state is locked.
     pub(crate) now: Duration,
-    /// Whether this node releases history. After the option is turned off, this stays until all of it fits.
+    /// Whether this node may delete history that other members store. After the option is disabled, this
+    /// stays `true` until the full history fits on the disk.
     pub(super) is_split: bool,
-    /// When another member last said so of itself.
+    /// The time at which another member last reported that it has split history enabled.
     pub(super) heard_split_at: Option<Duration>,
     pub(super) free_bytes: u64,
-    /// The directory's first, which stays empty.
+    /// The state of each shard, indexed by shard ID. The entry for the directory shard stays empty, because
+    /// that shard has no history.
     pub(super) shards: Vec<Shard>,
-    /// The last answer of each other member, with its time.
-    pub(super) others: BTreeMap<u64, (Duration, Holdings)>,
+    /// The latest report from each other member, by member ID.
+    pub(super) others: BTreeMap<u64, MemberReport>,
+}
+
+/// Another member's report of the history that it stores.
+pub(super) struct MemberReport {
+    pub(super) received_at: Duration,
+    pub(super) holdings: Holdings,
 }
 
 #[derive(Default)]
 pub(super) struct Shard {
-    /// As in the newest snapshot, which has this index.
-    pub(super) stored: (Index, Holding),
-    /// The cutoff of a snapshot that is being saved, and of one that is being received.
+    /// The log index of the latest snapshot.
+    pub(super) snapshot_index: Index,
+    /// The range and size of the history in the latest snapshot.
+    pub(super) stored: Holding,
+    /// The position up to which the snapshot being saved omits history.
     pub(super) saving: Cutoff,
+    /// The position up to which the snapshot being received omits history.
     pub(super) receiving: Cutoff,
     pub(super) has_import_file: bool,
     pub(super) import: Option<Arc<Catalog>>,
     pub(super) directive: Option<(Duration, Directive)>,
-    /// While this node leads the shard.
+    /// This node's latest decision on which members keep the shard's history. `None` unless this node leads
+    /// the shard.
     pub(super) decision: Option<Decision>,
     pub(super) decisions: u64,
-    /// The voters that the even placement has found, and those that it has chosen.
+    /// The shard's current and target voters, as of the last computation of the voter placement.
     pub(super) placement: Option<(BTreeSet<u64>, BTreeSet<u64>)>,
 }
 
 impl Shard {
     pub(super) fn holding(&self) -> Holding {
-        let (_, stored) = self.stored;
+        let stored = self.stored;
         let follows = self.directive.map(|(_, directive)| directive.version).unwrap_or_default();
         let cutoff = stored.cutoff.max(self.saving).max(self.receiving);
         let has_import = self.import.as_ref().is_some_and(|import| import.precedes(cutoff));
@@ -81,7 +94,9 @@ impl State {
         self.now.saturating_sub(at) < FRESH_FOR
     }
 
-    /// Whether any member releases history. Leaders that disagreed about it would move votes back and forth.
+    /// Returns whether this node or any other member has split history enabled.
+    ///
+    /// All leaders must agree on this, or they would move voters back and forth.
     pub(crate) fn is_room_split(&self) -> bool {
         self.is_split || self.heard_split_at.is_some_and(|at| self.is_fresh(at))
     }
@@ -90,7 +105,8 @@ impl State {
         self.shards.iter().any(|shard| !shard.holding().cutoff.is_none())
     }
 
-    /// Whether a disk of the room may lack history.
+    /// Returns whether any node may be missing history: split history is enabled in the room, or this node's
+    /// history is incomplete.
     pub(crate) fn is_in_use(&self) -> bool {
         self.is_room_split() || self.lacks_any()
     }
@@ -99,23 +115,26 @@ impl State {
         Holdings { free_bytes: self.free_bytes, shards: self.shards.iter().map(Shard::holding).collect() }
     }
 
-    /// The holdings of a shard as they were last reported, this node's included.
+    /// Returns the history of `shard` that each member last reported storing, by member ID. Includes this
+    /// node.
     pub(super) fn known(&self, shard: ShardId) -> BTreeMap<u64, Holding> {
         let others = self
             .others
             .iter()
-            .filter_map(|(id, (_, all))| Some((*id, *all.shards.get(usize::from(shard.0))?)));
+            .filter_map(|(id, report)| Some((*id, *report.holdings.shards.get(usize::from(shard.0))?)));
         others.chain([(self.me, self.shard(shard).holding())]).collect()
     }
 
-    /// Those of the members that answer.
+    /// Returns the history of `shard` that each member stores, omitting members that have not reported
+    /// recently. Includes this node.
     pub(super) fn fresh(&self, shard: ShardId) -> BTreeMap<u64, Holding> {
         let mut known = self.known(shard);
-        known.retain(|id, _| self.others.get(id).is_none_or(|(at, _)| self.is_fresh(*at)));
+        known.retain(|id, _| self.others.get(id).is_none_or(|report| self.is_fresh(report.received_at)));
         known
     }
 
-    /// Whether this node, or a member that answers, has everything up to this node's cutoff.
+    /// Returns whether the full history of `shard` is available, either locally or with the help of a
+    /// responsive member.
     pub(super) fn is_readable(&self, shard: ShardId) -> bool {
         let cutoff = self.shard(shard).holding().cutoff;
         self.fresh(shard)
@@ -123,17 +142,23 @@ impl State {
             .any(|other| other.cutoff.is_none() && other.end.position >= cutoff.position)
     }
 
-    /// The shard with the size of its history.
+    /// Returns the shard's ID and the size of its history in bytes, which is the largest size that any member
+    /// has reported.
     pub(super) fn sized(&self, shard: ShardId) -> (u16, u64) {
         (shard.0, self.known(shard).values().map(|holding| holding.bytes).max().unwrap_or(0))
     }
 
-    /// Takes a directive, unless a later one is known. `term` is this member's own in that shard.
+    /// Stores a leader's instruction about which history to keep, unless the instruction is outdated.
+    ///
+    /// `term` is this member's current Raft term in the shard.
     pub(super) fn follow(&mut self, directive: Directive, term: u64) {
         let now = self.now;
-        let own = &mut self.shard_mut(ShardId(directive.shard)).directive;
-        if directive.version.0 >= term && own.is_none_or(|(_, own)| own.version <= directive.version) {
-            *own = Some((now, directive));
+        let current = &mut self.shard_mut(ShardId(directive.shard)).directive;
+        let (leader_term, _) = directive.version;
+        let is_from_current_leader = leader_term >= term;
+        let is_latest = current.is_none_or(|(_, current)| current.version <= directive.version);
+        if is_from_current_leader && is_latest {
+            *current = Some((now, directive));
         }
     }
 }
@@ -171,37 +196,51 @@ impl Node {
         self.group(shard).is_some_and(|group| group.joint_config().iter().any(|set| set.contains(&self.me.0)))
     }
 
-    /// Only the leader gives history up, once every member has said that it has no more. The others copy the result.
+    /// Returns whether this node should permanently give up on the missing history of `shard`.
+    ///
+    /// This requires an administrator's consent, and reports from all members that they do not have that
+    /// history. Only the leader gives up history. The other members copy the result.
     fn abandons(&self, state: &State, shard: ShardId) -> bool {
-        let own = state.shard(shard);
-        let cutoff = own.holding().cutoff;
-        let is_named = |id: &String| id.trim().eq_ignore_ascii_case(&self.cluster.to_string());
-        !cutoff.is_none()
-            && own.decision.is_some()
-            && self.settings.split.borrow().abandon_history_of.as_ref().is_some_and(is_named)
-            && {
-                let fresh = state.fresh(shard);
-                let has_no_more = |it: &Holding| it.cutoff.position >= cutoff.position && !it.has_import;
-                self.members().keys().all(|id| fresh.get(id).is_some_and(has_no_more))
-            }
+        let local = state.shard(shard);
+        let cutoff = local.holding().cutoff;
+        let is_missing_history = !cutoff.is_none();
+        let is_leader = local.decision.is_some();
+        if !is_missing_history || !is_leader {
+            return false;
+        }
+        let is_this_cluster = |id: &String| id.trim().eq_ignore_ascii_case(&self.cluster.to_string());
+        let has_consent =
+            self.settings.split.borrow().abandon_history_of.as_ref().is_some_and(is_this_cluster);
+        if !has_consent {
+            return false;
+        }
+        let fresh = state.fresh(shard);
+        let has_no_older_history =
+            |holding: &Holding| holding.cutoff.position >= cutoff.position && !holding.has_import;
+        self.members().keys().all(|id| fresh.get(id).is_some_and(has_no_older_history))
     }
 
-    /// The other members that may have the message at a position. Those that do not answer are left out if any does.
+    /// Returns the other members that may store the message at `position`, best candidate first.
+    ///
+    /// Unresponsive members are omitted if a responsive member is known to have the message.
     pub fn members_having(&self, shard: ShardId, position: Position) -> Vec<MemberId> {
         let state = self.history();
         let (known, fresh) = (state.known(shard), state.fresh(shard));
         let may_have = |id: &u64| known.get(id).is_none_or(|holding| holding.cutoff.position < position);
         let mut members: Vec<_> =
             self.members().into_keys().filter(|id| *id != self.me.0).filter(may_have).collect();
-        if members
-            .iter()
-            .any(|id| fresh.get(id).is_some_and(|it| it.cutoff.is_none() && it.end.position >= position))
-        {
+        let has_message = |holding: &Holding| holding.cutoff.is_none() && holding.end.position >= position;
+        let responsive_member_has_message = members.iter().any(|id| fresh.get(id).is_some_and(has_message));
+        if responsive_member_has_message {
             members.retain(|id| fresh.contains_key(id));
         }
-        // Each reader has its own order of equal members.
-        members
-            .sort_by_key(|id| (!fresh.contains_key(id), known.get(id).map(|it| it.cutoff), id ^ self.me.0));
+        members.sort_by_key(|id| {
+            let is_unresponsive = !fresh.contains_key(id);
+            let cutoff = known.get(id).map(|holding| holding.cutoff);
+            // Each reading node orders equally good members differently.
+            let tie_breaker = id ^ self.me.0;
+            (is_unresponsive, cutoff, tie_breaker)
+        });
         members.into_iter().map(MemberId).collect()
     }
 }

@@ -1,4 +1,5 @@
-//! Split history as administrators see it: what a node stores, what is missing, and why a member cannot leave.
+//! Reports split history to administrators: what a node stores, what is missing, and why a member cannot be
+//! removed.
 
 use chat_catalog::Duty;
 use chat_entry::ids::ShardId;
@@ -13,11 +14,11 @@ use crate::{
 };
 
 pub(super) fn stored(holdings: &Holdings) -> StoredHistory {
-    let of = |(shard, holding): (u16, &Holding)| {
+    let to_stored_shard = |(shard, holding): (u16, &Holding)| {
         let extent = if holding.cutoff.is_none() { HistoryExtent::Whole } else { HistoryExtent::Newest };
         StoredShard { shard, bytes: holding.bytes, extent }
     };
-    let shards = (0..=u16::MAX).zip(&holdings.shards).skip(1).map(of).collect();
+    let shards = (0..=u16::MAX).zip(&holdings.shards).skip(1).map(to_stored_shard).collect();
     StoredHistory { is_split: true, free_bytes: holdings.free_bytes, shards }
 }
 
@@ -25,50 +26,58 @@ impl Node {
     pub fn stored_history(&self) -> Option<StoredHistory> {
         let state = Some(self.history()).filter(|state| state.is_in_use())?;
         let mut stored = StoredHistory { is_split: state.is_split, ..stored(&state.holdings()) };
-        for own in &mut stored.shards {
-            let shard = ShardId(own.shard);
+        for stored_shard in &mut stored.shards {
+            let shard = ShardId(stored_shard.shard);
             let end = state.shard(shard).holding().end.position;
-            // A new member has no cutoff before its first snapshot, and no history either.
+            // Before its first snapshot, a new member has no cutoff, although it has no history either.
             let is_behind = state.known(shard).values().any(|other| other.cutoff.position > end);
-            if own.extent != HistoryExtent::Whole || is_behind {
+            if stored_shard.extent != HistoryExtent::Whole || is_behind {
                 let keeps = matches!(self.duty_by(&state, shard), Duty::Keep(_));
-                own.extent = if keeps { HistoryExtent::Copying } else { HistoryExtent::Newest };
+                stored_shard.extent = if keeps { HistoryExtent::Copying } else { HistoryExtent::Newest };
             }
         }
         Some(stored)
     }
 
-    /// The shards whose older history this node lacks: those that a member which answers has, and the others.
+    /// Returns the IDs of the shards whose older history is missing on this node.
+    ///
+    /// The first list has the shards whose history is available from a responsive member. The second list has
+    /// the rest.
     pub fn lacking_history(&self) -> (Vec<u16>, Vec<u16>) {
         let state = self.history();
         let lacking = self.shards().filter(|shard| !state.shard(*shard).holding().cutoff.is_none());
         lacking.map(|shard| shard.0).partition(|shard| state.is_readable(ShardId(*shard)))
     }
 
-    /// Why the others cannot take over the history of a member. One that does not answer has to be replaced anyway.
+    /// Returns why `member` cannot be removed yet, if the other members cannot take over its history.
+    ///
+    /// Returns `None` for an unresponsive member, which must be replaced in any case.
     pub(crate) fn reason_to_keep(&self, member: u64) -> Option<String> {
         if !self.history().is_room_split() {
             return None;
         }
-        let (placement, members) = (self.even_placement(Some(member)), self.members());
+        let placement = self.even_placement(Some(member));
+        let members = self.members();
         let state = self.history();
-        let shards = || self.shards().skip(1).zip(&placement);
-        for (shard, (voters, _)) in shards() {
+        let channel_shards = || self.shards().skip(1).zip(&placement);
+        for (shard, (current_voters, _)) in channel_shards() {
             let fresh = state.fresh(shard);
-            let own = fresh.get(&member)?.cutoff.position;
-            if voters.iter().filter_map(|id| fresh.get(id)).any(|voter| voter.cutoff.position > own) {
+            let member_cutoff = fresh.get(&member)?.cutoff.position;
+            let has_less_history = |voter: &Holding| voter.cutoff.position > member_cutoff;
+            if current_voters.iter().filter_map(|id| fresh.get(id)).any(has_less_history) {
                 return Some(format!(
                     "the voters of shard {shard} are still copying its history: try again later"
                 ));
             }
         }
-        let own = state.holdings();
-        let all = state.others.iter().map(|(id, (_, holdings))| (id, holdings)).chain([(&self.me.0, &own)]);
+        let local_holdings = state.holdings();
+        let other_holdings = state.others.iter().map(|(id, report)| (id, &report.holdings));
+        let all_holdings = other_holdings.chain([(&self.me.0, &local_holdings)]);
         let shortfall = |(id, holdings)| {
-            let placed = shards().filter(|(_, (_, voters))| voters.contains(id));
-            (stored(holdings).shortfall(placed.map(|(shard, _)| state.sized(shard))), id)
+            let assigned = channel_shards().filter(|(_, (_, target_voters))| target_voters.contains(id));
+            (stored(holdings).shortfall(assigned.map(|(shard, _)| state.sized(shard))), id)
         };
-        let (bytes, id) = all.map(shortfall).max().filter(|(bytes, _)| *bytes > 0)?;
+        let (bytes, id) = all_holdings.map(shortfall).max().filter(|(bytes, _)| *bytes > 0)?;
         Some(format!(
             "the history would not fit on the other members: the disk of {} needs {} more. Enlarge that volume, or \
              add a node first",

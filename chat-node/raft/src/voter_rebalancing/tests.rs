@@ -6,7 +6,7 @@ fn node(name: &str) -> PeerNode {
     PeerNode { name: name.to_owned(), host: name.to_owned(), ..PeerNode::default() }
 }
 
-/// A group led by its first voter. All members are alive and have the whole log.
+/// Returns a group that is led by its first voter. All members are alive and caught up.
 fn view(voters: &[u64], members: &[u64]) -> GroupView {
     let members: BTreeMap<_, _> = members.iter().map(|id| (*id, node(&id.to_string()))).collect();
     GroupView {
@@ -77,7 +77,8 @@ fn one_voter_grows_to_three() {
     assert_eq!(voters(&view), [7, 8, 9]);
 }
 
-/// Changes the tolerance, lets the group adapt, and checks the number of voters.
+/// Sets the number of tolerated failures, applies all rebalancing steps, and asserts the resulting number of
+/// voters.
 fn assert_voters_with(view: &mut GroupView, tolerate: u16, count: usize) {
     view.tolerate = Some(tolerate);
     apply_all_steps(view);

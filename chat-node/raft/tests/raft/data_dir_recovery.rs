@@ -50,7 +50,8 @@ fn open(disk: &MemoryDisk) -> Result<DataDir, String> {
     DataDir::open(Arc::new(disk.clone()), &identity(), &options()).map_err(|error| error.to_string())
 }
 
-/// Drops each shard's entries from the first "torn" one on, as if they referred to lost entries.
+/// Returns a cut that drops each shard's entries from the first "torn" entry onward, as if they referred to
+/// lost entries.
 fn consistent_cut(_: Snapshots, entries: &[StoredEntry]) -> Result<Vec<Index>, String> {
     let end = |shard| {
         let of_shard = entries.iter().filter(|entry| entry.shard == ShardId(shard));
@@ -59,7 +60,8 @@ fn consistent_cut(_: Snapshots, entries: &[StoredEntry]) -> Result<Vec<Index>, S
     Ok(vec![end(0), end(1)])
 }
 
-/// A data directory in which this member has bootstrapped a cluster, with these entries behind.
+/// Returns the disk of a member that has bootstrapped a cluster and then appended the given entries to each
+/// group.
 fn bootstrapped(groups: [Vec<Payload>; 2]) -> MemoryDisk {
     let disk = MemoryDisk::new();
     let mut data_dir = open(&disk).expect("an empty directory");
@@ -80,7 +82,7 @@ fn text(text: &str) -> Payload {
     EntryPayload::Normal(Batch { time_ms: 5, payload: text.as_bytes().to_vec().into() })
 }
 
-/// A data directory with a persisted unsafe recovery, and the id of the new cluster.
+/// Returns a disk with a pending unsafe recovery, and the ID of the new cluster.
 fn requested_recovery() -> (MemoryDisk, ClusterId) {
     let disk = bootstrapped([vec![text("a"), text("b")], vec![text("c"), text("torn"), text("d")]]);
     let successor = FIRST.after_unsafe_recovery(MemberId(7), 1_800_000_000_000);
@@ -89,7 +91,7 @@ fn requested_recovery() -> (MemoryDisk, ClusterId) {
     (disk, successor)
 }
 
-/// The entries of a group's log as short texts.
+/// Returns a short description of each entry in a group's log.
 fn log(data_dir: &DataDir, group: usize) -> Vec<String> {
     let new_lineage =
         |lineage| chat_entry::entry::Entry::encode_proposals(&[Proposal::begins_lineage(lineage)]);
@@ -191,7 +193,7 @@ fn a_clock_that_is_behind_does_not_repeat_a_lineage() {
     assert_eq!(start(1_700_000_000_000), Some(Lineage(1_800_000_001)));
 }
 
-/// Power fails after a received snapshot was saved, and before the log was changed.
+/// Simulates a power failure after a received snapshot was saved, but before the log was updated.
 #[test]
 fn a_log_that_differs_from_the_snapshot_is_dropped() {
     for (case, last, kept) in [
@@ -205,7 +207,7 @@ fn a_log_that_differs_from_the_snapshot_is_dropped() {
         let meta = SnapshotMeta { shard: ShardId(1), lineage: Lineage(0), index, position };
         let snapshot = NewSnapshot { place: place.encode(), ..NewSnapshot::new(meta, Vec::new()) };
         SnapshotStore::new(Arc::new(disk.clone())).save(&snapshot).expect("saved");
-        // Twice: what the first start changed must be readable.
+        // Open twice, to check that the changes made by the first start are readable.
         for _ in 0..2 {
             let log = &open(&disk).expect(case).logs[1];
             let (purged, entries) = if kept { (None, 4) } else { (Some(last), 0) };

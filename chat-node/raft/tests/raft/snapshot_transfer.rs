@@ -1,4 +1,4 @@
-//! Tests transfers of snapshots between nodes that are interrupted, or meet a snapshot of the receiver.
+//! Tests snapshot transfers that are interrupted, or that race with a snapshot taken by the receiver.
 
 use std::{
     sync::{Arc, Mutex, OnceLock, mpsc},
@@ -48,13 +48,13 @@ fn save(store: &SnapshotStore, index: u64) {
     store.save(&new).expect("saved");
 }
 
-/// Sends a snapshot and returns the index of the installed one. If `lost` is set, the answer to the
-/// install request is lost.
+/// Sends a snapshot and returns the index of the installed snapshot. If `lose_response` is set, the response
+/// to the install request is lost.
 async fn send(
     from: &SnapshotStore,
     receiver: &Mutex<SnapshotReceiver>,
     index: u64,
-    lost: bool,
+    lose_response: bool,
 ) -> Result<u64, String> {
     let installed = Mutex::new(0);
     let call = |request: &Request, _| {
@@ -68,7 +68,7 @@ async fn send(
             }
             Request::InstallSnapshot(_, vote) => receiver.complete(LEADER).and_then(|(index, _)| {
                 *installed.lock().expect("whole") = index.0;
-                if lost {
+                if lose_response {
                     Err("the connection was lost".to_owned())
                 } else {
                     Ok(Answer::SnapshotInstalled(*vote))
@@ -103,7 +103,7 @@ async fn an_older_snapshot_does_not_replace_a_newer_one() {
     assert_eq!(send(&next, &receiver, 12, false).await, Ok(12));
 }
 
-/// A receiver whose disk writes 5 MB a second gets a state of 100 MB.
+/// Sends a 100 MB snapshot to a receiver whose disk writes 5 MB per second.
 #[tokio::test]
 async fn a_slow_disk_receives_a_large_state() {
     let leader = store();
@@ -137,7 +137,8 @@ fn chunks_stay_until_their_snapshot_has_arrived() {
     follower.receive(sent).expect("its chunk is still there");
 }
 
-/// Saves on another thread and waits for it. That times out if saving waits for what is being received, as it should.
+/// Runs `save` on another thread and waits briefly for it. The wait is expected to time out if `save` blocks
+/// on a transfer in progress.
 fn save_meanwhile(save: impl FnOnce() + Send + 'static) {
     let (saved, wait) = mpsc::channel();
     thread::spawn(move || {
@@ -147,7 +148,8 @@ fn save_meanwhile(save: impl FnOnce() + Send + 'static) {
     let _ = wait.recv_timeout(Duration::from_millis(300));
 }
 
-/// The receiver has checked the chunks, and is about to name the snapshot, when one of its workers saves an older one.
+/// A worker saves an older snapshot just before the receiver renames the received snapshot, whose chunks it
+/// has already checked.
 #[tokio::test]
 async fn a_received_snapshot_stays_whole_while_the_node_saves_its_own() {
     static FOLLOWER: OnceLock<SnapshotStore> = OnceLock::new();
@@ -160,7 +162,7 @@ async fn a_received_snapshot_stays_whole_while_the_node_saves_its_own() {
             let (index, position) = (Index(15), Position(15));
             let meta = SnapshotMeta { shard: SHARD, lineage: Lineage::default(), index, position };
             let new = NewSnapshot { place: place.encode(), ..NewSnapshot::new(meta, Vec::new()) };
-            // It may come too late, and then is not needed.
+            // The save may fail because the received snapshot is newer, which is fine.
             let _ = FOLLOWER.get().expect("it receives").save(&new);
         });
     };
@@ -177,7 +179,7 @@ async fn a_received_snapshot_stays_whole_while_the_node_saves_its_own() {
     assert_eq!(loaded.snapshot.meta.index, Index(20), "skipped: {:?}", loaded.skipped_snapshots);
 }
 
-/// Nodes that take snapshots at the same entries have the same chunks, and write them under the same temporary name.
+/// Nodes that take a snapshot at the same index produce identical chunks, which share a temporary file name.
 #[test]
 fn a_chunk_is_received_while_the_node_saves_the_same_one() {
     static TO_SAVE: Mutex<Option<SnapshotStore>> = Mutex::new(None);

@@ -11,11 +11,11 @@ use std::{
 
 use chat_log::disk::{DirectoryLock, Disk, DiskFile, FileInfo};
 
-/// Completes no sync while `stalled` is set.
+/// A disk wrapper that blocks every file sync while `stalled` is set.
 pub(crate) struct StallingDisk {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) stalled: Arc<AtomicBool>,
-    /// Is called with the new name of each file before it gets that.
+    /// Hook that is called with a file's new name before the file is renamed.
     pub(crate) before_rename: fn(&str),
 }
 

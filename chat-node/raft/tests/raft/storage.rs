@@ -84,7 +84,7 @@ fn open(disk: &Arc<dyn Disk>) -> DataDir {
 
 struct OnARealDisk;
 
-/// A state machine whose worker makes a snapshot whenever Raft asks for one.
+/// A state machine that takes a snapshot whenever Raft requests one, as a worker thread would.
 struct WithWorker(StateMachine);
 
 impl RaftStateMachine<Config> for WithWorker {
@@ -189,7 +189,7 @@ async fn written_and_truncated_entries_survive_power_loss() {
     assert_eq!(read.expect("in memory"), Some(vote));
 }
 
-/// The log fills its disk while more entries wait; then a snapshot covers the written ones.
+/// The log fills the disk while more entries are queued. A purge of the written entries must then free space.
 #[test]
 fn a_purge_frees_a_disk_that_the_log_filled() {
     let memory = MemoryDisk::new();
@@ -231,7 +231,7 @@ fn a_purge_frees_a_disk_that_the_log_filled() {
     assert_eq!(next, Ok((last + 1, true)));
 }
 
-/// This happens if a snapshot has freed space while an older purge was among the waiting requests.
+/// A stale purge occurs if a snapshot frees space while an older purge request is still queued.
 #[test]
 fn a_stale_purge_changes_nothing() {
     let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());

@@ -62,7 +62,7 @@ async fn an_oversized_answer_fails_only_its_own_call() {
     one.set_addresses(TWO, vec![two.address.to_string()]);
     let large = one.call(TWO, "large".into(), PATIENCE);
     let small = one.call(TWO, "small".into(), PATIENCE);
-    let reason = "an answer of 67108864 bytes is too large to be sent";
+    let reason = "a response of 67108864 bytes is too large to be sent";
     assert_eq!(large.await, Err(CallError::Lost(reason.into())));
     assert_eq!(small.await.expect("answered"), "small");
 }

@@ -108,8 +108,8 @@ async fn a_timed_out_call_says_whether_it_was_sent() {
     let one = peers(me(1));
     one.set_addresses(TWO, vec![two.address.to_string()]);
     let short = std::time::Duration::from_millis(50);
-    // A call that was not sent in time is never sent. The error tells this from a call without an
-    // answer, whether the nodes were connected in time or not.
+    // A call that times out before it is sent fails as `Unreachable`, and is never sent. Retry until a
+    // request is sent in time, which must then fail as `TimedOut`.
     let first = one.call(TWO, "first".into(), PATIENCE);
     drop(first);
     let sent =

@@ -103,7 +103,7 @@ async fn a_clean_close_is_not_a_loss() {
     assert_eq!(in_time("the loss is reported", lost_members.recv()).await, Ok(MemberId(3)));
 }
 
-/// Short timeouts, since the tests wait for them.
+/// Returns options with short timeouts, for tests that wait for a timeout to expire.
 fn impatient() -> PeerOptions {
     PeerOptions {
         dial_deadline: Duration::from_millis(100),
@@ -119,7 +119,7 @@ async fn the_handshake_times_out() {
     let one = Peers::new(me(1), None, impatient());
     one.set_addresses(TWO, vec![address.to_string()]);
     let error = one.call(TWO, "hello".into(), PATIENCE).await.expect_err("no answer");
-    assert_eq!(error.to_string(), format!("unreachable: {address}: no node answered in time"));
+    assert_eq!(error.to_string(), format!("unreachable: {address}: timed out while connecting"));
     assert_eq!(one.call(TWO, "hello".into(), PATIENCE).await, Err(error), "fails at once during the backoff");
 }
 

@@ -1,4 +1,4 @@
-//! Test nodes: peers with a listener, each in its own runtime, so that one can end like a process.
+//! Test nodes that listen for peers. Each node has its own runtime, so that it can be killed like a process.
 
 use std::{
     future::Future,
@@ -24,7 +24,7 @@ pub(crate) fn me(member: u64) -> PeerIdentity {
     }
 }
 
-/// The production defaults, with long timeouts so that no test fails on a slow host.
+/// Returns the default options, but with long timeouts so that no test fails on a slow host.
 pub(crate) fn options() -> PeerOptions {
     PeerOptions { dial_deadline: PATIENCE, silence_timeout: PATIENCE, ..PeerOptions::default() }
 }
@@ -33,8 +33,8 @@ pub(crate) fn peers(me: PeerIdentity) -> Peers {
     Peers::new(me, None, options())
 }
 
-/// Listens at a port that is free again when the listener is dropped. For a port that must stay
-/// reserved or come back, see [`harness::reserve`].
+/// Listens on an ephemeral port, which is released when the listener is dropped. To keep a port reserved, use
+/// [`harness::reserve`].
 pub(crate) async fn listen() -> (TcpListener, SocketAddr) {
     listen_at((Ipv4Addr::LOCALHOST, 0).into()).await
 }
@@ -45,12 +45,13 @@ pub(crate) async fn listen_at(address: SocketAddr) -> (TcpListener, SocketAddr) 
     (listener, address)
 }
 
-/// Answers each request with its own body.
+/// A request handler that responds with the request's body.
 pub(crate) async fn echo(_: MemberId, body: Bytes) -> Bytes {
     body
 }
 
-/// A node that runs until it is dropped. It ends without a goodbye, like a killed process.
+/// A test node that runs until it is dropped. It then stops without closing its connections gracefully, like
+/// a killed process.
 pub(crate) struct Node {
     pub(crate) address: SocketAddr,
     pub(crate) member: MemberId,
@@ -58,7 +59,7 @@ pub(crate) struct Node {
     thread: Option<std::thread::JoinHandle<()>>,
 }
 
-/// Starts a node with this request handler.
+/// Starts a node that serves requests with the handler `answer`.
 pub(crate) fn start<A, F>(me: PeerIdentity, tls: Option<Tls>, options: PeerOptions, answer: A) -> Node
 where
     A: Fn(MemberId, Bytes) -> F + Clone + Send + Sync + 'static,
@@ -68,7 +69,7 @@ where
     start_with(Peers::new(me, tls, options), member, answer, async {})
 }
 
-/// Starts a node with this request handler and a background task.
+/// Starts a node that serves requests with the handler `answer`, and also runs the `background` task.
 pub(crate) fn start_with<A, F>(
     peers: Peers,
     member: MemberId,

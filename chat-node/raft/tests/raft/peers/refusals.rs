@@ -1,4 +1,4 @@
-//! Tests that nodes which do not belong together refuse each other, and the reasons that both get.
+//! Tests that incompatible nodes reject each other, and the reasons that they report.
 
 use bytes::Bytes;
 use chat_entry::ids::MemberId;
@@ -88,7 +88,7 @@ async fn a_server_that_is_not_a_node_is_refused() {
     });
     assert_eq!(
         refusal(&peers(me(1)), &address.to_string()).await,
-        "this is not the protocol between nodes (frame length 1213486160)"
+        "the peer does not use the chat node protocol (frame length 1213486160)"
     );
 }
 
@@ -102,7 +102,7 @@ async fn a_client_that_is_not_a_node_is_refused() {
     in_time("the node closes the connection", stream.read_to_end(&mut received)).await.expect("a goodbye");
     let received = String::from_utf8_lossy(&received);
     assert!(
-        received.ends_with("this is not the protocol between nodes (frame length 1195725856)"),
+        received.ends_with("the peer does not use the chat node protocol (frame length 1195725856)"),
         "{received}"
     );
 }

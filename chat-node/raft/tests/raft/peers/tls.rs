@@ -30,18 +30,19 @@ fn roots(authority: &Authority) -> Arc<RootCertStore> {
     Arc::new(roots)
 }
 
-/// Presents a certificate of one CA and trusts those of another.
-fn tls(shown: &Authority, trusted: &Authority) -> Tls {
+/// Returns a TLS configuration that presents a certificate from `issuer` and trusts certificates from
+/// `trusted`.
+fn tls(issuer: &Authority, trusted: &Authority) -> Tls {
     let provider = Arc::new(ring::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(trusted), Arc::clone(&provider));
-    let (chain, key) = issue(shown);
+    let (chain, key) = issue(issuer);
     let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .expect("versions")
         .with_client_cert_verifier(verifier.build().expect("a verifier"))
         .with_single_cert(chain, key)
         .expect("a pair");
-    let (chain, key) = issue(shown);
+    let (chain, key) = issue(issuer);
     let client = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")
@@ -104,5 +105,5 @@ async fn a_node_without_tls_is_refused() {
     let reason = refused(Some(tls(&authority, &authority)), None).await;
     assert!(reason.contains("the TLS handshake failed"), "{reason}");
     let reason = refused(None, Some(tls(&authority, &authority))).await;
-    assert!(reason.contains("this is not the protocol between nodes"), "{reason}");
+    assert!(reason.contains("the peer does not use the chat node protocol"), "{reason}");
 }

@@ -1,5 +1,5 @@
-//! An in-memory network for tests with a paused clock, which advances only when nothing else is
-//! left to do, however slow the host is.
+//! An in-memory network for tests with a paused clock. The clock advances only when all tasks are idle, so
+//! these tests do not depend on the host's speed.
 
 use std::{io, net::SocketAddr};
 
@@ -9,7 +9,7 @@ use tokio::sync::{Mutex, mpsc};
 
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// Connects to the one `WireListener`, whatever the address.
+/// An in-memory network that connects every address to the same `MemoryListener`.
 pub(crate) struct Wire(mpsc::UnboundedSender<Stream>);
 
 pub(crate) struct WireListener(Mutex<mpsc::UnboundedReceiver<Stream>>);

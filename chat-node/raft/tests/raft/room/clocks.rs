@@ -8,7 +8,7 @@ use super::*;
 
 const WEEK_MS: u64 = 7 * 86_400_000;
 
-/// The clock of the host, with an error.
+/// A system clock with an adjustable offset.
 #[derive(Default)]
 pub(super) struct WrongClock {
     system: SystemClock,

@@ -70,7 +70,7 @@ async fn appends_do_not_pile_up_before_a_stalled_disk() {
     until("the disk counts as stalled", || (!slow.is_disk_healthy()).then_some(())).await;
     let payload = EntryPayload::Normal(Batch { time_ms: 0, payload: vec![0; 1 << 20].into() });
     let entries = vec![Entry { log_id: log_id(0, 0), payload }];
-    // Of an earlier leader, so that it has no effect.
+    // The request comes from an earlier leader, so it has no effect.
     let repeated = AppendEntriesRequest::<TypeConfig> {
         vote: Vote::new_committed(0, 1),
         prev_log_id: None,
@@ -164,8 +164,8 @@ async fn an_in_flight_append_is_not_refused_when_the_disk_fills() {
     assert_eq!(read_to(&node, "after").await, ["before", "in flight", "after"]);
 }
 
-/// The disk of a member is put back to an earlier copy. An acknowledged message is then only on the disk of the leader,
-/// which ends.
+/// A member's disk is restored from an earlier copy. An acknowledged message then exists only on the leader,
+/// which is killed.
 #[tokio::test]
 async fn a_member_that_forgot_a_message_helps_nobody_to_lead_without_it() {
     let disk = MemoryDisk::new();
@@ -184,7 +184,7 @@ async fn a_member_that_forgot_a_message_helps_nobody_to_lead_without_it() {
     nodes[2].kill();
     append(&nodes[0], "on two disks").await;
 
-    // The leader answers one question more, and sends no entries.
+    // Replace the leader with a stub that responds only to the `Acknowledged` request, and sends no entries.
     let [forgetful, leader_id] = [nodes[0].member().await, nodes[1].member().await];
     let ended = nodes[1].control().node().expect("it runs");
     let (question, cluster) = (encode(&Request::Acknowledged), ended.cluster);

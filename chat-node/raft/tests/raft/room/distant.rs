@@ -1,4 +1,4 @@
-//! Tests a room whose nodes are far from each other.
+//! Tests a room with high latency between its nodes.
 
 use std::{io, net::SocketAddr};
 
@@ -11,10 +11,10 @@ use tokio::{
 
 use super::*;
 
-/// As between Europe and the west of North America.
+/// Simulated round-trip time, similar to that between Europe and western North America.
 const ROUND_TRIP: Duration = Duration::from_millis(150);
 
-/// The network of the host, in which requests are delayed by the whole round trip.
+/// A TCP network that delays every request by the full round-trip time.
 struct Distant;
 
 impl Net for Distant {

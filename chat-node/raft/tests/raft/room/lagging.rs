@@ -6,7 +6,7 @@ use openraft::LogIdOptionExt;
 
 use super::*;
 
-/// Three nodes, of which the last leads nothing and completes no write.
+/// Starts three nodes. The last node leads no group and has a stalled disk.
 async fn with_slow_member() -> Vec<TestNode> {
     let nodes = three_nodes().await;
     transfer_leadership(&nodes[2]).await;
@@ -14,7 +14,7 @@ async fn with_slow_member() -> Vec<TestNode> {
     nodes
 }
 
-/// Appends a text, and saves a snapshot up to it on the first two nodes.
+/// Appends `text`, and saves a snapshot that includes it on the first two nodes.
 async fn append_and_save(nodes: &[TestNode], text: &str) {
     let index = append(&nodes[0], text).await;
     for node in &nodes[..2] {
@@ -30,14 +30,15 @@ fn of_shard<T>(node: &TestNode, read: impl Fn(&Group) -> T) -> T {
     read(node.control().node().expect("it runs").group(SHARD).expect("a shard"))
 }
 
-/// Sends the heartbeats that the thread of a node's log would, until that log is short again.
+/// Sends heartbeats, as a node's log thread would, until the node has purged its Raft log.
 async fn until_purged(node: &TestNode) {
     let deadline = Instant::now() + PATIENCE;
     let covered = || {
         let metrics = of_shard(node, Group::metrics);
         metrics.snapshot.next_index() - metrics.purged.next_index()
     };
-    // The entries since the snapshot before the last stay. A busy host repeats some appends; the tests write twelve.
+    // Entries after the second-latest snapshot are retained, and a busy host repeats some appends. The limit
+    // is below the twelve entries that the tests write.
     while covered() > 10 {
         assert!(Instant::now() < deadline, "the log still has {} entries that a snapshot covers", covered());
         // The directory may be without a leader for a moment.
@@ -49,7 +50,7 @@ async fn until_purged(node: &TestNode) {
 #[tokio::test]
 async fn a_slow_member_receives_every_entry_instead_of_a_snapshot() {
     let nodes = with_slow_member().await;
-    // More than a leader sends without an answer.
+    // This is more data than a leader sends without an acknowledgement.
     let texts: Vec<_> = (0..12).map(|n| format!("{n:02}").repeat(300_000)).collect();
     for text in &texts {
         append_and_save(&nodes, text).await;

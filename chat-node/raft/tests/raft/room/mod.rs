@@ -54,18 +54,18 @@ use crate::stalling::StallingDisk;
 
 const SHARD: ShardId = ShardId(1);
 
-/// A node: a thread with its own runtime, so that it can be ended like a process.
+/// A Raft node with its own tokio runtime, so that a test can kill it like a process.
 struct TestNode {
     data_dir: TempDir,
     name: String,
-    /// The address at which it was started last.
+    /// The address on which the node most recently listened.
     address: String,
     peers: Vec<String>,
     tolerate: u16,
-    /// A disk in memory, used instead of `data_dir`.
+    /// An in-memory disk that is used instead of `data_dir`, if set.
     memory: Option<MemoryDisk>,
     running: Option<Running>,
-    /// While set, the disk completes no write.
+    /// Whether the disk is stalled. While this is set, every file sync blocks.
     stalled: Arc<AtomicBool>,
     clock: Arc<WrongClock>,
     net: Arc<dyn Net>,
@@ -77,7 +77,7 @@ struct Running {
     opened: tokio::sync::oneshot::Receiver<Opened>,
     store: Option<RaftStore>,
     fatal: Arc<Mutex<Option<String>>>,
-    /// The latest reason why the node is waiting.
+    /// The most recently reported reason why the node's startup is waiting.
     waits: Arc<Mutex<String>>,
 }
 
@@ -103,7 +103,7 @@ impl TestNode {
         }
     }
 
-    /// Starts the node at a port that no other node knows yet.
+    /// Starts the node on a new port, which no other node knows yet. Returns the address.
     fn start(&mut self) -> String {
         self.start_at(&harness::reserve().to_string())
     }
@@ -180,7 +180,7 @@ impl TestNode {
         let running = self.running.as_mut().expect("it runs");
         let opened = time::timeout(PATIENCE, &mut running.opened).await;
         running.store = Some(opened.expect("in time").expect("opened").store);
-        // The workers of a real node read it from the log.
+        // In a real node, the workers read this setting from the log.
         running.control.set_tolerated_failures(self.tolerate);
     }
 
@@ -188,13 +188,13 @@ impl TestNode {
         self.running().store.as_ref().expect("opened")
     }
 
-    /// Ends the node without notifying any other.
+    /// Stops the node abruptly, without notifying the other nodes.
     fn kill(&mut self) {
         let running = self.running.take().expect("it runs");
         let Running { runtime, store, control, .. } = running;
         runtime.shutdown_background();
         drop((store, control));
-        // A process would be gone by now, and its lock and port free.
+        // Wait for the lock and the port to be released, as they would be when a process exits.
         let disk = self.disk();
         fixtures::until("the data directory and the port are free", || {
             disk.lock().is_ok() && std::net::TcpListener::bind(&self.address).is_ok()
@@ -215,7 +215,7 @@ async fn until<T>(what: &str, probe: impl Fn() -> Option<T>) -> T {
     retry(what, async || probe().ok_or("not yet")).await
 }
 
-/// Starts three nodes. The first has bootstrapped the room, and all have joined.
+/// Starts a room of three nodes, and waits until all of them are voters. The first node bootstraps the room.
 async fn three_nodes() -> Vec<TestNode> {
     three_nodes_from(TestNode::new("lounge-0", &[])).await
 }
@@ -252,13 +252,13 @@ async fn all_vote(nodes: &[TestNode]) {
     until("all nodes vote in all shards", || nodes.iter().map(votes).collect::<Option<Vec<()>>>()).await;
 }
 
-/// Transfers the leadership of a node's groups, and retries until others have taken it.
+/// Transfers the leadership of all groups that `node` leads to other nodes, retrying until it succeeds.
 async fn transfer_leadership(node: &TestNode) {
     retry("others have taken the leadership", async || node.control().transfer_leadership().await).await;
 }
 
-/// Appends a text, and retries until it is acknowledged. The outcome of a failed attempt is
-/// unknown, so the text may be there twice.
+/// Appends `text` to the test shard, retrying until it is acknowledged. A failed attempt may still be
+/// committed, so the text may appear twice.
 async fn append(node: &TestNode, text: &str) -> Index {
     append_to(node, SHARD, text).await
 }
@@ -268,13 +268,13 @@ async fn append_to(node: &TestNode, shard: ShardId, text: &str) -> Index {
         .await
 }
 
-/// The shard's texts up to `last`, without repetitions.
+/// Reads the test shard's entries as text, up to the entry `last`, and removes duplicates.
 async fn read_to(node: &TestNode, last: &str) -> Vec<String> {
     let mut seen = BTreeSet::new();
     entries_to(node, last).await.into_iter().filter(|text| seen.insert(text.clone())).collect()
 }
 
-/// The shard's texts up to the first `last`.
+/// Reads the test shard's entries as text, up to the first entry equal to `last`.
 async fn entries_to(node: &TestNode, last: &str) -> Vec<String> {
     let mut reader = node.store().reader(vec![Index(0); 3]);
     let mut texts = Vec::new();
@@ -338,7 +338,7 @@ async fn the_cluster_survives_the_restart_of_any_node() {
     }
 }
 
-/// The node that leads the shard.
+/// Returns the index in `nodes` of the test shard's leader, if there is one.
 fn leader(nodes: &[TestNode]) -> Option<usize> {
     nodes.iter().position(|node| {
         let cluster = node.control().cluster();
@@ -352,7 +352,7 @@ fn leader(nodes: &[TestNode]) -> Option<usize> {
 async fn nodes_that_transferred_leadership_lead_again_when_needed() {
     let mut nodes = three_nodes().await;
     for node in &nodes {
-        // The last node finds no other that accepts.
+        // This fails for the last node, because all other nodes decline the leadership.
         let _ = node.control().transfer_leadership().await;
     }
     for (n, node) in nodes.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Tests nodes that find each other by one name for all, as behind a headless Service.
+//! Tests nodes that discover each other through one shared DNS name, as with a headless Service.
 
 use std::{io, net::SocketAddr};
 
@@ -7,7 +7,8 @@ use futures::future::BoxFuture;
 
 use super::*;
 
-/// Always gives the same order, as a resolver does that prefers the addresses of its own subnet.
+/// A network that resolves every name to the same addresses in the same order, like a resolver that prefers
+/// its own subnet.
 struct Sorted([SocketAddr; 3]);
 
 impl Net for Sorted {

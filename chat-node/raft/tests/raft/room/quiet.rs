@@ -1,11 +1,12 @@
-//! Tests rooms in which nobody writes.
+//! Tests idle rooms, in which no client writes.
 
 use super::*;
 
-/// A timer of Raft for each of the three groups would wake a node 60 times a second.
+/// Upper bound on the wake-ups per second of an idle node. With one Raft timer for each of the three groups,
+/// a node would wake 60 times per second.
 const WAKE_UPS_PER_SECOND: u64 = 50;
 
-/// Waits for three seconds in which no node does more than a quiet room needs, and no leader changes.
+/// Waits until all nodes have been idle for three seconds, without a leader change.
 async fn until_quiet(nodes: &[TestNode]) {
     const SECONDS: u64 = 3;
     let wake_ups = || nodes.iter().map(|node| node.running().runtime.metrics().worker_park_count(0));

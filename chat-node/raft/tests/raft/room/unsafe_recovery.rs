@@ -1,4 +1,4 @@
-//! Tests rooms that lost most disks of a shard for good.
+//! Tests rooms that have permanently lost a majority of a shard's disks.
 
 use std::fs;
 
@@ -6,11 +6,11 @@ use contract::status::QuorumLoss;
 
 use super::*;
 
-/// Time after which a node cancels a recovery that was not possible.
+/// Time after which a node cancels an unsafe recovery that it could not perform.
 const CANCELLED_AFTER: Duration = Duration::from_secs(60);
 
-/// A consistent cut for the entries of these tests, which never refer to each other: keeps
-/// everything.
+/// Returns the index of each shard's last entry. This is a consistent cut, because the entries in these tests
+/// never refer to each other.
 pub(crate) fn ends(entries: &[StoredEntry]) -> Vec<Index> {
     let of = |shard| entries.iter().filter(move |entry| entry.shard == ShardId(shard));
     (0..3).map(|shard| of(shard).next_back().map_or(Index(0), |entry| entry.index)).collect()
@@ -32,8 +32,8 @@ fn request_recovery(node: &TestNode, abandoned_cluster: ClusterId) -> Result<Adm
     node.control().start_unsafe_recovery(node.control().member().expect("it is open"), abandoned_cluster)
 }
 
-/// Requests a recovery, and returns the reason of its refusal once the node knows which members are
-/// reachable.
+/// Requests an unsafe recovery and returns the reason why it is rejected. Retries until the node knows which
+/// members are reachable.
 async fn refusal(node: &TestNode, abandoned_cluster: ClusterId) -> String {
     until("it is refused", || match request_recovery(node, abandoned_cluster) {
         Err(AdminError::Refused(reason)) => Some(reason),
@@ -43,7 +43,7 @@ async fn refusal(node: &TestNode, abandoned_cluster: ClusterId) -> String {
     .await
 }
 
-/// Waits until a node that carries out a recovery ends, and starts it again.
+/// Waits until the node stops to perform an unsafe recovery, and restarts it.
 async fn restart_after_recovery(node: &mut TestNode) {
     let ended = || node.running().fatal.lock().expect("whole").clone();
     let reason = until("it ends", ended).await;
@@ -53,8 +53,10 @@ async fn restart_after_recovery(node: &mut TestNode) {
     node.opened().await;
 }
 
-/// Starts a room with `count` nodes, at least as many as it should have voters, and waits until all
-/// of them follow every shard and each shard has the voters that it will keep.
+/// Starts a room of `count` nodes, and waits until every node replicates every shard and the voters are
+/// stable.
+///
+/// `count` must be at least the number of voters needed to tolerate `tolerate` failures.
 async fn room(count: usize, tolerate: u16) -> Vec<TestNode> {
     let mut first = TestNode::new("lounge-0", &[]);
     first.tolerate = tolerate;
@@ -220,7 +222,7 @@ async fn unsafe_recovery_is_refused_on_a_less_complete_member() {
     assert_eq!(texts, ["message 0", "message 1", "message 2"]);
 }
 
-/// Two nodes without which this shard keeps its quorum, but another shard loses it.
+/// Returns two nodes whose loss leaves the test shard with a quorum, but another shard without one.
 fn pair(nodes: &[TestNode]) -> Option<(usize, usize)> {
     let groups = nodes[0].control().cluster().groups;
     let ids: Vec<_> = nodes.iter().map(own).collect();

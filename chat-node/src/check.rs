@@ -1,5 +1,6 @@
-//! `chat-node check`: two guests join a channel of a running server, one sends a message, both must
-//! receive it.
+//! The `chat-node check` command, a smoke test for a running server.
+//!
+//! Two guests join a channel. One guest sends a message, and both must receive it.
 
 mod tls;
 
@@ -17,15 +18,15 @@ use rustls::CertificateError;
 pub(crate) use tls::Tls;
 use tls::Trust;
 
-/// Arguments of the check.
+/// Options of the `chat-node check` command.
 #[derive(Clone, Debug)]
 pub(crate) struct Check {
-    /// `host:port`
+    /// The server's IRC address, as `host:port`.
     pub(crate) server: String,
-    /// `None` connects without TLS.
+    /// TLS options, or `None` to connect in plaintext.
     pub(crate) tls: Option<Tls>,
     pub(crate) channel: String,
-    /// Time limit for the whole check.
+    /// Timeout for the entire check.
     pub(crate) timeout: Duration,
 }
 
@@ -37,11 +38,11 @@ pub(crate) enum CheckError {
     Connect { server: String, source: io::Error },
     #[error("cannot read the certificates in {}: {source}", file.display())]
     Certificates { file: PathBuf, source: io::Error },
-    #[error("{} holds no certificate (PEM)", file.display())]
+    #[error("{} holds no certificate in PEM format", file.display())]
     NoCertificates { file: PathBuf },
-    #[error("this system has no trusted certificates: name some with --trust")]
+    #[error("this system has no trusted certificates: specify a certificate file with --trust")]
     NoSystemCertificates,
-    #[error("a certificate cannot be issued for {name}: give another name with --name")]
+    #[error("{name} is not a valid TLS server name: specify another name with --name")]
     Name { name: String },
     #[error(
         "the certificate of {server} is not trusted: {why}. Trust it, or its CA's, with --trust. If \
@@ -50,13 +51,13 @@ pub(crate) enum CheckError {
     NotTrusted { server: String, why: CertificateError },
     #[error("the TLS handshake with {server} failed: {source}")]
     Tls { server: String, source: io::Error },
-    #[error("{step}: no answer within the time limit")]
+    #[error("{step}: timed out waiting for a response")]
     Timeout { step: &'static str },
-    #[error("{step}: the connection broke: {source}")]
+    #[error("{step}: the connection failed: {source}")]
     Connection { step: &'static str, source: io::Error },
     #[error("{step}: the server closed the connection")]
     Closed { step: &'static str },
-    #[error("{step}: the server answered: {line}")]
+    #[error("{step}: the server replied: {line}")]
     Refused { step: &'static str, line: String },
     #[error("the server does not offer the capabilities {missing}")]
     Capabilities { missing: String },
@@ -64,7 +65,8 @@ pub(crate) enum CheckError {
     Report(#[source] io::Error),
 }
 
-/// Capabilities for ids and echoes, which confirm that exactly this message was stored.
+/// IRCv3 capabilities that the check requests. Message IDs and echoes confirm that the test message was
+/// stored.
 const CAPABILITIES: [&str; 4] = [
     Capability::MessageTags.name(),
     Capability::EchoMessage.name(),
@@ -72,51 +74,53 @@ const CAPABILITIES: [&str; 4] = [
     Capability::MessageId.name(),
 ];
 
-/// Time for which refused connections are tried again. Kubernetes refuses those to the Service of a room that has just
-/// become ready, until each of its nodes has heard of that.
+/// How long to keep retrying when the connection is refused.
+///
+/// Right after a room becomes ready, its Service refuses connections until every Kubernetes node has seen the
+/// update.
 const REFUSED_FOR: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Maximum length of a server's line: tags and body.
+/// Maximum length of an IRC line from the server, including its tags.
 const MAX_LINE_BYTES: usize = chat_protocol::wire_sizes::TAGS_BYTES + chat_protocol::wire_sizes::BODY_BYTES;
 
-/// Checks a server and reports each completed step.
+/// Runs the smoke test against a server, and writes a line to `report` after each completed step.
 pub(crate) fn run(check: &Check, report: &mut impl Write) -> Result<(), CheckError> {
     let mut print_step = |text: String| writeln!(report, "{text}").map_err(CheckError::Report);
-    let end = Instant::now() + check.timeout;
+    let deadline = Instant::now() + check.timeout;
     let mut random = [0; 8];
     getrandom::fill(&mut random).map_err(|error| CheckError::Report(io::Error::other(error)))?;
     let number = u64::from_le_bytes(random);
     let nick = |guest: char| format!("guest-{:06x}{guest}", number & 0xff_ffff);
 
     let trust = check.tls.as_ref().map(|tls| Trust::new(tls, &check.server)).transpose()?;
-    let mut speaker = Guest::connect(check, trust.as_ref(), end)?;
+    let mut sender = Guest::connect(check, trust.as_ref(), deadline)?;
     let over = if trust.is_some() { " over TLS" } else { "" };
     print_step(format!("connected to {}{over}", check.server))?;
-    speaker.register(&nick('a'))?;
-    let mut listener = Guest::connect(check, trust.as_ref(), end)?;
-    listener.register(&nick('b'))?;
+    sender.register(&nick('a'))?;
+    let mut receiver = Guest::connect(check, trust.as_ref(), deadline)?;
+    receiver.register(&nick('b'))?;
     print_step(format!("registered as {} and {}", nick('a'), nick('b')))?;
 
-    listener.join(&check.channel)?;
-    speaker.join(&check.channel)?;
+    receiver.join(&check.channel)?;
+    sender.join(&check.channel)?;
     print_step(format!("both joined {}", check.channel))?;
 
     let text = format!("check {number:016x}");
-    speaker.send(&format!("@chatroom.dev/id=1 PRIVMSG {} :{text}", check.channel))?;
-    let echoed = speaker.wait("waiting for the echo", |line| is_message(line, &text))?;
+    sender.send(&format!("@chatroom.dev/id=1 PRIVMSG {} :{text}", check.channel))?;
+    let echoed = sender.wait("waiting for the echo", |line| is_message(line, &text))?;
     print_step(format!(
         "message stored and acknowledged as {}",
         msgid(&echoed).unwrap_or_else(|| "?".to_owned())
     ))?;
     let received =
-        listener.wait("waiting for the message at the other guest", |line| is_message(line, &text))?;
+        receiver.wait("waiting for the message at the other guest", |line| is_message(line, &text))?;
     if msgid(&received) != msgid(&echoed) {
         return Err(CheckError::Refused { step: "comparing the message's ids", line: received });
     }
     print_step("the other guest received it".to_owned())?;
-    speaker.send("QUIT :checked")?;
-    listener.send("QUIT :checked")?;
+    sender.send("QUIT :checked")?;
+    receiver.send("QUIT :checked")?;
     print_step("ok".to_owned())
 }
 
@@ -130,48 +134,48 @@ fn msgid(line: &str) -> Option<String> {
     tags.split(';').find_map(|tag| tag.strip_prefix("msgid=")).map(str::to_owned)
 }
 
-/// A connection with or without TLS.
+/// A byte stream to the server, either plaintext or TLS.
 trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
 struct Guest {
     reader: BufReader<Box<dyn Stream>>,
-    /// Another handle of the stream's socket, for its timeouts.
+    /// A second handle to the underlying socket, used to set timeouts.
     socket: TcpStream,
-    end: Instant,
+    deadline: Instant,
 }
 
 impl Guest {
-    fn connect(check: &Check, trust: Option<&Trust>, end: Instant) -> Result<Self, CheckError> {
-        let socket = Self::socket(check, end)?;
-        let clear = set_timeouts(&socket, end).and_then(|()| socket.try_clone());
-        let clear = clear.map_err(|source| step_error("connecting", source))?;
+    fn connect(check: &Check, trust: Option<&Trust>, deadline: Instant) -> Result<Self, CheckError> {
+        let socket = Self::open_socket(check, deadline)?;
+        let plaintext = set_timeouts(&socket, deadline).and_then(|()| socket.try_clone());
+        let plaintext = plaintext.map_err(|source| step_error("connecting", source))?;
         let stream: Box<dyn Stream> = match trust {
-            Some(trust) => Box::new(trust.handshake(clear)?),
-            None => Box::new(clear),
+            Some(trust) => Box::new(trust.handshake(plaintext)?),
+            None => Box::new(plaintext),
         };
-        Ok(Self { reader: BufReader::new(stream), socket, end })
+        Ok(Self { reader: BufReader::new(stream), socket, deadline })
     }
 
-    fn socket(check: &Check, end: Instant) -> Result<TcpStream, CheckError> {
+    fn open_socket(check: &Check, deadline: Instant) -> Result<TcpStream, CheckError> {
         let server = check.server.clone();
         let addresses = match check.server.to_socket_addrs() {
             Ok(addresses) => addresses,
             Err(source) => return Err(CheckError::Address { server, source }),
         };
         let addresses: Vec<_> = addresses.collect();
-        let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
-        let refused_until = end.min(Instant::now() + REFUSED_FOR);
+        let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
+        let retry_until = deadline.min(Instant::now() + REFUSED_FOR);
         loop {
             for address in &addresses {
-                match TcpStream::connect_timeout(address, left(end)) {
+                match TcpStream::connect_timeout(address, remaining_time(deadline)) {
                     Ok(socket) => return Ok(socket),
-                    Err(error) => last = error,
+                    Err(error) => last_error = error,
                 }
             }
-            if last.kind() != io::ErrorKind::ConnectionRefused || Instant::now() >= refused_until {
-                return Err(CheckError::Connect { server, source: last });
+            if last_error.kind() != io::ErrorKind::ConnectionRefused || Instant::now() >= retry_until {
+                return Err(CheckError::Connect { server, source: last_error });
             }
             thread::sleep(RETRY_INTERVAL);
         }
@@ -183,8 +187,8 @@ impl Guest {
         self.send(&format!("NICK {nick}"))?;
         self.send("USER check 0 * :chat-node check")?;
         self.send(&format!("CAP REQ :{}", CAPABILITIES.join(" ")))?;
-        let answer = self.wait(step, |line| line.contains(" ACK ") || line.contains(" NAK "))?;
-        if answer.contains(" NAK ") {
+        let reply = self.wait(step, |line| line.contains(" ACK ") || line.contains(" NAK "))?;
+        if reply.contains(" NAK ") {
             return Err(CheckError::Capabilities { missing: CAPABILITIES.join(", ") });
         }
         self.send("CAP END")?;
@@ -199,7 +203,7 @@ impl Guest {
     fn send(&mut self, line: &str) -> Result<(), CheckError> {
         let step = "sending";
         let stream = self.reader.get_mut();
-        let sent = set_timeouts(&self.socket, self.end)
+        let sent = set_timeouts(&self.socket, self.deadline)
             .and_then(|()| stream.write_all(format!("{line}\r\n").as_bytes()))
             .and_then(|()| stream.flush());
         sent.map_err(|source| step_error(step, source))
@@ -209,7 +213,9 @@ impl Guest {
         self.wait(step, |line| Line::parse(line.as_bytes()).is_ok_and(|line| line.verb == numeric))
     }
 
-    /// Returns the first line that `wanted` accepts. ERROR, FAIL and error numerics end the check.
+    /// Reads lines until one satisfies `predicate`, and returns that line.
+    ///
+    /// Fails if the server sends `ERROR`, `FAIL` or an error numeric first.
     fn wait(&mut self, step: &'static str, wanted: impl Fn(&str) -> bool) -> Result<String, CheckError> {
         loop {
             let line = self.read(step)?;
@@ -235,10 +241,10 @@ impl Guest {
     fn read(&mut self, step: &'static str) -> Result<String, CheckError> {
         let mut line = Vec::new();
         loop {
-            if self.end <= Instant::now() {
+            if self.deadline <= Instant::now() {
                 return Err(CheckError::Timeout { step });
             }
-            set_timeouts(&self.socket, self.end).map_err(|source| step_error(step, source))?;
+            set_timeouts(&self.socket, self.deadline).map_err(|source| step_error(step, source))?;
             let available = self.reader.fill_buf().map_err(|source| step_error(step, source))?;
             if available.is_empty() {
                 return Err(CheckError::Closed { step });
@@ -258,15 +264,15 @@ impl Guest {
     }
 }
 
-/// The remaining time. A socket's timeout must not be zero.
-fn left(end: Instant) -> Duration {
-    end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1))
+/// Returns the time until `deadline`, but at least 1 ms because a socket timeout must not be zero.
+fn remaining_time(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1))
 }
 
-/// Limits the next operation to the remaining time.
-fn set_timeouts(socket: &TcpStream, end: Instant) -> io::Result<()> {
-    socket.set_read_timeout(Some(left(end)))?;
-    socket.set_write_timeout(Some(left(end)))
+/// Sets the socket's read and write timeouts to the time left until `deadline`.
+fn set_timeouts(socket: &TcpStream, deadline: Instant) -> io::Result<()> {
+    socket.set_read_timeout(Some(remaining_time(deadline)))?;
+    socket.set_write_timeout(Some(remaining_time(deadline)))
 }
 
 fn is_timeout(error: &io::Error) -> bool {

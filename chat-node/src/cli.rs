@@ -1,4 +1,4 @@
-//! The command line: flags and exit codes.
+//! Command-line parsing, subcommand dispatch and exit codes.
 
 use std::{
     io,
@@ -23,11 +23,11 @@ use crate::{
     startup::{node, unsafe_recovery},
 };
 
-/// Exit code for a failure at run time. The reason is on stderr.
+/// Exit code for a runtime failure. The error is printed to stderr.
 const FAILED: u8 = 1;
 
 const AFTER_HELP: &str = "\
-Without a configuration file every key has its default: IRC on port 6667, the web client and
+Without a configuration file the defaults apply: IRC on port 6667, the web client and
 WebSocket on 8080, probes, metrics and status on 9090, data in ./data.
 
 Examples:
@@ -64,17 +64,17 @@ struct Serve {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Address to listen on for IRC over TCP, or `off` [default: [::]:6667].
-    #[arg(long, value_name = "ADDRESS:PORT", value_parser = listener)]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse_listener)]
     irc: Option<ListenerFlag>,
     /// Address to listen on for the web client and WebSocket, or `off` [default: [::]:8080].
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = listener)]
     web: Option<ListenerFlag>,
     /// Address to listen on for probes, metrics and status [default: [::]:9090].
-    #[arg(long, value_name = "ADDRESS:PORT", value_parser = address)]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse_address)]
     admin: Option<SocketAddr>,
-    /// Address that replaces 0.0.0.0 in the configuration file: with `::` the node listens on all
-    /// IPv4 and IPv6 addresses.
-    #[arg(long, value_name = "ADDRESS", env = process::ANY_ADDRESS_VARIABLE, value_parser = any_address)]
+    /// Wildcard address to use in place of 0.0.0.0 in the configuration file. With `::`, the node listens on
+    /// all IPv4 and IPv6 addresses.
+    #[arg(long, value_name = "ADDRESS", env = process::ANY_ADDRESS_VARIABLE, value_parser = parse_any_address)]
     any_address: Option<IpAddr>,
     /// Number of worker threads; each has its own sockets [default: 1].
     #[arg(long, value_name = "N")]
@@ -86,7 +86,7 @@ struct Serve {
     raft_node: RaftNodeArguments,
 }
 
-/// Settings that differ between nodes that replicate a log and share a configuration file.
+/// Per-node Raft settings. They are flags so that all nodes can share one configuration file.
 #[derive(Args)]
 #[command(next_help_heading = "Nodes that replicate a log (log.raft)")]
 struct RaftNodeArguments {
@@ -96,10 +96,10 @@ struct RaftNodeArguments {
     /// Address at which the other nodes reach this node's peer listener.
     #[arg(long, value_name = "HOST:PORT", env = process::ADVERTISE_VARIABLE)]
     advertise: Option<String>,
-    /// Host that the node runs on; the voters of a shard are spread over hosts.
+    /// Host that this node runs on. The voters of each shard are spread across hosts.
     #[arg(long, value_name = "NAME", env = process::HOST_VARIABLE)]
     host: Option<String>,
-    /// Zone of that host.
+    /// Availability zone that this node runs in.
     #[arg(long, value_name = "NAME", env = process::ZONE_VARIABLE)]
     zone: Option<String>,
 }
@@ -114,19 +114,19 @@ impl From<RaftNodeArguments> for RaftNodeFlags {
 enum Command {
     /// Test a server: join as two guests, send a message and wait for it; exit code 0 on success.
     Check(CheckArguments),
-    /// Store a backup of a running room in a folder or in S3, and delete expired ones.
+    /// Back up a running room to a directory or to S3, and delete expired backups.
     Backup(take::Arguments),
-    /// List the backups in a folder or in S3.
+    /// List the backups in a directory or in S3.
     Backups(list::Arguments),
-    /// Write a backup into the empty data directory or store of a new room, before its nodes start.
+    /// Restore a backup into the empty data directory or store of a new room, before its nodes start.
     Restore(RestoreArguments),
-    /// Send the history of a backup to the running nodes of a room that was restored --without-history.
+    /// Upload the message history of a backup to a running room that was restored with --without-history.
     RestoreHistory(restore_history::Arguments),
-    /// Print the hash of a password, for the file of a managed account. Reads the password from the terminal
-    /// or from standard input.
+    /// Hash a password for use in a managed account's file. Reads the password from the terminal or from
+    /// standard input.
     HashPassword,
-    /// Unsafe recovery of a room after most of its disks are permanently lost: show what would be lost if one
-    /// node continued alone, and start the recovery on that node.
+    /// Recover a room that has permanently lost most of its disks (unsafe recovery). Shows what would be lost
+    /// if one node continued alone, and can start the recovery on that node.
     #[command(name = "rescue")]
     UnsafeRecovery(UnsafeRecoveryArguments),
 }
@@ -135,13 +135,13 @@ enum Command {
 struct RestoreArguments {
     #[command(flatten)]
     restore: restore::Arguments,
-    /// Configuration file of the node that will start with the backup.
+    /// Configuration file of the node that will start from the restored data.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Its data directory [default: data].
+    /// Data directory to restore into [default: data].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Name of its network [default: chat].
+    /// Network name of the restored room [default: chat].
     #[arg(long, value_name = "NAME")]
     network: Option<String>,
     #[command(flatten)]
@@ -150,58 +150,58 @@ struct RestoreArguments {
 
 #[derive(Args)]
 struct UnsafeRecoveryArguments {
-    /// Admin port of the node (listeners.admin).
+    /// Address of the node's admin port (listeners.admin).
     #[arg(value_name = "HOST:PORT")]
     node: String,
-    /// Member that continues alone. Without this flag, the command changes nothing and shows what
-    /// would be lost.
+    /// ID of the member that will continue alone. Without this flag, the command changes nothing and only
+    /// shows what would be lost.
     #[arg(long, value_name = "ID", requires = "gives_up")]
     member: Option<String>,
-    /// Cluster to abandon, with everything that other disks hold of it.
+    /// ID of the Raft cluster to abandon. Its data on all other disks is given up.
     #[arg(long, value_name = "ID", requires = "member")]
     gives_up: Option<String>,
 }
 
 #[derive(Args)]
 struct CheckArguments {
-    /// IRC port of the server.
+    /// Address of the server's IRC port.
     #[arg(value_name = "HOST:PORT")]
     server: String,
     /// Connect with TLS.
     #[arg(long)]
     tls: bool,
-    /// Certificates (PEM) to trust: the server's own, or that of the CA that signed it [default: the system's
+    /// PEM file with the certificates to trust: the server's certificate or its CA's [default: the system's
     /// CAs].
     #[arg(long, requires = "tls", value_name = "FILE")]
     trust: Option<PathBuf>,
-    /// Name in the server's certificate, if it is not HOST.
+    /// Name to expect in the server's certificate, if different from HOST.
     #[arg(long, requires = "tls")]
     name: Option<String>,
     /// Channel to join.
     #[arg(long, default_value = "#check")]
     channel: String,
-    /// Time limit for the whole test.
+    /// Timeout for the entire check.
     #[arg(long, default_value_t = 10, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: u64,
 }
 
-fn listener(text: &str) -> Result<ListenerFlag, String> {
+fn parse_listener(text: &str) -> Result<ListenerFlag, String> {
     if text == "off" {
         return Ok(ListenerFlag::Off);
     }
-    address(text).map(ListenerFlag::At).map_err(|fix| format!("{fix}, or `off`"))
+    parse_address(text).map(ListenerFlag::At).map_err(|fix| format!("{fix}, or `off`"))
 }
 
-fn address(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| "write an IP address and a port, such as 0.0.0.0:6667".to_owned())
+fn parse_address(text: &str) -> Result<SocketAddr, String> {
+    text.parse().map_err(|_| "expected an IP address and a port, such as 0.0.0.0:6667".to_owned())
 }
 
-fn any_address(text: &str) -> Result<IpAddr, String> {
+fn parse_any_address(text: &str) -> Result<IpAddr, String> {
     let address = text.parse().ok().filter(IpAddr::is_unspecified);
-    address.ok_or_else(|| "write `::` for IPv4 and IPv6, or `0.0.0.0` for IPv4 alone".to_owned())
+    address.ok_or_else(|| "expected `::` for IPv4 and IPv6, or `0.0.0.0` for IPv4 only".to_owned())
 }
 
-/// Runs the program.
+/// Parses the command line, runs the server or the subcommand, and returns the exit code.
 pub fn run() -> ExitCode {
     let Arguments { command, serve } = Arguments::parse();
     // Applies to all TLS in this process. Nothing before this line uses TLS, so no provider is
@@ -295,8 +295,8 @@ mod tests {
 
     #[test]
     fn listeners_may_be_off() {
-        assert_eq!(listener("off"), Ok(ListenerFlag::Off));
-        assert!(matches!(listener("[::]:6667"), Ok(ListenerFlag::At(address)) if address.is_ipv6()));
-        assert!(listener("localhost:6667").expect_err("not an address").contains("0.0.0.0:6667"));
+        assert_eq!(parse_listener("off"), Ok(ListenerFlag::Off));
+        assert!(matches!(parse_listener("[::]:6667"), Ok(ListenerFlag::At(address)) if address.is_ipv6()));
+        assert!(parse_listener("localhost:6667").expect_err("not an address").contains("0.0.0.0:6667"));
     }
 }

@@ -1,6 +1,6 @@
-//! The configuration of a node: the file, the flags that override it, and the rules for both.
+//! Loads the node's configuration from the file and command-line overrides, and validates it.
 //!
-//! `rules.rs` checks the ranges, and `file_watch.rs` notices changes for a reload.
+//! `rules.rs` checks value ranges, and `file_watch.rs` detects file changes for live reloads.
 
 use std::{
     fs,
@@ -27,25 +27,24 @@ mod file_watch;
 mod rules;
 mod yaml_error;
 
-/// Maximum size of a file; a ConfigMap or Secret cannot hold more.
+/// Maximum size of a file to read, equal to the size limit of a ConfigMap or Secret.
 pub(crate) const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
-/// Flags that override the file.
+/// Command-line flags that override the configuration file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overrides {
     pub(crate) data: Option<PathBuf>,
     pub(crate) irc: Option<ListenerFlag>,
     pub(crate) web: Option<ListenerFlag>,
     pub(crate) admin: Option<SocketAddr>,
-    /// Replaces `0.0.0.0` in the file.
+    /// Wildcard address that replaces `0.0.0.0` in the configured listener addresses.
     pub(crate) any_address: Option<IpAddr>,
     pub(crate) workers: Option<usize>,
     pub(crate) network: Option<String>,
     pub(crate) raft_node: RaftNodeFlags,
 }
 
-/// Flags that distinguish this node from others that replicate the same log. Other kinds of log
-/// ignore them.
+/// Command-line flags that identify this node in a Raft cluster. Ignored if the log does not use Raft.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RaftNodeFlags {
     pub(crate) name: Option<String>,
@@ -54,17 +53,17 @@ pub(crate) struct RaftNodeFlags {
     pub(crate) zone: Option<String>,
 }
 
-/// Value of a listener's flag.
+/// Value of a listener flag such as `--irc`: a socket address or `off`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ListenerFlag {
     At(SocketAddr),
     Off,
 }
 
-/// Why a configuration is rejected. The text names the file, or the flag, and the key.
+/// An error loading or validating the configuration. The message includes the file and key, or the flag.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ConfigError {
-    #[error("{file}: cannot be read: {reason}; name another file with --config, or omit the flag")]
+    #[error("{file}: cannot be read: {reason}; specify another file with --config, or omit the flag")]
     Unreadable { file: String, reason: String },
     #[error("{file}: {key}: {reason}")]
     Invalid { file: String, key: String, reason: String },
@@ -72,7 +71,7 @@ pub(crate) enum ConfigError {
     InvalidFlag { key: String, reason: String },
 }
 
-/// Reads the file, if there is one, applies the flags and validates the result.
+/// Reads the configuration file, if given, applies the command-line overrides and validates the result.
 pub(crate) fn load(file: Option<&PathBuf>, overrides: Overrides) -> Result<NodeConfig, ConfigError> {
     let Some(path) = file else { return from_text(None, "", overrides) };
     let file = path.display().to_string();
@@ -89,7 +88,7 @@ fn from_text(file: Option<&str>, text: &str, overrides: Overrides) -> Result<Nod
 }
 
 impl Overrides {
-    /// The keys that flags override, with those flags.
+    /// Returns a `(configuration key, flag name)` pair for each override that is set.
     fn flags(&self) -> Vec<(&'static str, &'static str)> {
         let Self { data, irc, web, admin, any_address: _, workers, network, raft_node } = self;
         let RaftNodeFlags { name, advertise, host: _, zone: _ } = raft_node;
@@ -109,11 +108,13 @@ impl Overrides {
     }
 }
 
-/// Names where each key was set: by a flag or in the file. Several keys are joined by [`AND`].
+/// Builds a validation error that points to the flag or file where each invalid key was set.
+///
+/// `keys` contains one key, or several keys joined by [`AND`].
 fn locate_error(file: Option<String>, flags: &[(&str, &str)], keys: &str, reason: String) -> ConfigError {
     let flag_of = |key: &str| {
         let key = key.strip_suffix(".address").unwrap_or(key);
-        flags.iter().find(|(of, _)| *of == key).map(|(_, flag)| *flag)
+        flags.iter().find(|(overridden, _)| *overridden == key).map(|(_, flag)| *flag)
     };
     let all_flags = keys.split(AND).all(|key| flag_of(key).is_some());
     let key = keys.split(AND).map(|key| flag_of(key).unwrap_or(key)).collect::<Vec<_>>().join(AND);
@@ -153,7 +154,7 @@ fn parse(file: &str, text: &str) -> Result<NodeConfig, ConfigError> {
 
 fn apply(config: &mut NodeConfig, overrides: Overrides) {
     let Overrides { data, irc, web, admin, any_address, workers, network, raft_node } = overrides;
-    // First, because an address in a flag means what it says.
+    // Do this first, so that addresses given as flags are used unchanged.
     if let Some(any_address) = any_address {
         replace_any_address(&mut config.listeners, any_address);
     }
@@ -185,19 +186,19 @@ fn apply(config: &mut NodeConfig, overrides: Overrides) {
     }
     if let LogConfig::Raft(raft) = &mut config.log {
         let RaftNodeFlags { name, advertise, host, zone } = raft_node;
-        let over = |value: &mut String, flag: Option<String>| {
+        let override_with = |value: &mut String, flag: Option<String>| {
             if let Some(flag) = flag {
                 *value = flag;
             }
         };
-        over(&mut raft.name, name);
-        over(&mut raft.advertise, advertise);
-        over(&mut raft.domains.host, host);
-        over(&mut raft.domains.zone, zone);
+        override_with(&mut raft.name, name);
+        override_with(&mut raft.advertise, advertise);
+        override_with(&mut raft.domains.host, host);
+        override_with(&mut raft.domains.zone, zone);
     }
 }
 
-/// Replaces `0.0.0.0` in all addresses.
+/// Replaces `0.0.0.0` with `any_address` in every listener address.
 fn replace_any_address(listeners: &mut Listeners, any_address: IpAddr) {
     let Listeners { irc, ircs, web, webs, admin, backups_on_admin: _, control, peer, trusted_proxies: _ } =
         listeners;
@@ -221,7 +222,7 @@ fn replace_any_address(listeners: &mut Listeners, any_address: IpAddr) {
 mod tests {
     use super::*;
 
-    /// Returns the complete error for a file with this text.
+    /// Loads `text` as an invalid configuration file and returns the error message.
     fn refused(text: &str) -> String {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("node.yaml");
@@ -243,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn common_slips_are_understood_or_explained() {
+    fn common_mistakes_are_accepted_or_explained() {
         for off in ["off", "false", "'off'"] {
             let config = parse("node.yaml", &format!("listeners: {{irc: {off}}}")).expect(off);
             assert_eq!(config.listeners.irc, None);
@@ -404,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn any_address_replaces_that_of_the_file_alone() {
+    fn any_address_applies_to_the_file_but_not_to_flags() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("node.yaml");
         fs::write(&path, "listeners: {irc: {address: '0.0.0.0:1'}, web: {address: '127.0.0.1:2'}}")

@@ -1,5 +1,5 @@
-//! Fuzz targets for the parsers that are private to this crate. The crate `fuzz` runs them; release builds do not
-//! have them.
+//! Fuzz targets for this crate's private parsers. The `fuzz` crate runs them. Release builds omit this
+//! module.
 
 use std::{
     future,
@@ -29,7 +29,10 @@ use crate::{
     worker::websocket::{self, Decoder, Received, Violation},
 };
 
-/// The frames of a client mean the same however they are cut into reads, and the same as to `tungstenite`.
+/// Fuzzes the WebSocket frame decoder.
+///
+/// The decoded frames must not depend on how the input is split into reads, and must match what `tungstenite`
+/// decodes.
 pub fn websocket_frames(input: &[u8]) {
     let whole = decode_frames(input, usize::MAX);
     for read_bytes in [1, 7] {
@@ -39,7 +42,7 @@ pub fn websocket_frames(input: &[u8]) {
     let (payloads, end) = whole;
     for payload in payloads {
         let expected = match reference.read().map(Message::into_data) {
-            // The decoder checks text at the end of a message, and only if it keeps it.
+            // Our decoder validates UTF-8 only at the end of a message, and not if it discards the message.
             Err(tungstenite::Error::Utf8(_)) if !matches!(payload, Payload::Message(_)) => break,
             read => read.expect("an invalid frame was accepted"),
         };
@@ -62,7 +65,9 @@ enum Payload {
     Pong,
 }
 
-/// The payloads of messages and control frames, and the close code.
+/// Decodes WebSocket frames from `input`, in reads of `read_bytes` bytes.
+///
+/// Returns the decoded payloads, followed by the close code (if any) or the protocol violation.
 fn decode_frames(input: &[u8], read_bytes: usize) -> (Vec<Payload>, Result<Option<u16>, Violation>) {
     let (mut decoder, mut payloads) = (Decoder::default(), Vec::new());
     for mut read in input.to_vec().chunks_mut(read_bytes) {
@@ -80,7 +85,7 @@ fn decode_frames(input: &[u8], read_bytes: usize) -> (Vec<Payload>, Result<Optio
     (payloads, Ok(None))
 }
 
-/// A stream that drops what is written to it.
+/// A stream that reads from a byte slice and discards all writes.
 struct ReadOnly<'a>(Cursor<&'a [u8]>);
 
 impl io::Read for ReadOnly<'_> {
@@ -99,7 +104,9 @@ impl io::Write for ReadOnly<'_> {
     }
 }
 
-/// The bytes of a connection to the port of the page. The server ends it, although the client stays.
+/// Fuzzes the web listener with the raw bytes of an HTTP connection.
+///
+/// The server must eventually close the connection, even though the client keeps it open.
 pub async fn http_requests(input: &[u8]) {
     let (mut client, server) = tokio::io::duplex(input.len() + 4096);
     client.write_all(input).await.expect("the buffer holds the input");
@@ -129,7 +136,7 @@ pub async fn http_requests(input: &[u8]) {
     tokio::join!(serve, read);
 }
 
-/// No header of a client replaces the address that its proxy appends.
+/// Asserts that client-supplied headers cannot override the address that a trusted proxy appends.
 fn check_forwarded(headers: &HeaderMap) {
     let trusted = TrustedProxies::new(vec!["10.0.0.0/8".parse().expect("a network")]);
     let proxy = Client { address: IpAddr::from([10, 0, 0, 1]), secure: false };
@@ -144,7 +151,9 @@ fn check_forwarded(headers: &HeaderMap) {
     }
 }
 
-/// The first bytes of a proxy. A header does not depend on the bytes behind it, and a part of it is waited for.
+/// Fuzzes the PROXY protocol header parser.
+///
+/// Bytes after the header must not affect the result, and a truncated header must be reported as incomplete.
 pub fn proxy_header(input: &[u8]) {
     let parse = |bytes| {
         proxy_protocol_rs::parse(bytes).map(|(header, length)| (proxy_protocol::client(&header), length))
@@ -156,7 +165,7 @@ pub fn proxy_header(input: &[u8]) {
     }
 }
 
-/// The hash of a password in the file of a managed account.
+/// Fuzzes the parser for password hashes in managed account files.
 pub fn password_hash(input: &[u8]) {
     let keys = contract::text::decode(input).and_then(|text| password_text::parse(&text));
     assert!(keys.is_none_or(|keys| keys.iterations > 0));

@@ -1,13 +1,17 @@
-//! A chat node: sockets, threads, disks and clocks around layers that do no I/O.
+//! The chat node binary. It provides sockets, threads, disks and clocks to the crates that perform no I/O.
 //!
-//! Each worker thread runs an epoll loop with its own sockets and its own replica of the state
-//! ([`worker`]). Another thread accepts connections and answers HTTP ([`listeners::acceptor`]). The log has
-//! its own thread, and one thread writes snapshots ([`worker::snapshots`]). The main thread answers probes
-//! ([`admin`]) and supervises the others ([`startup::node`]).
+//! Each worker thread runs an epoll loop with its own sockets and its own replica of the state ([`worker`]).
+//! Another thread accepts connections and serves HTTP ([`listeners::acceptor`]). The log has its own thread,
+//! and one thread writes snapshots ([`worker::snapshots`]). The main thread serves probes ([`admin`]) and
+//! supervises the other threads ([`startup::node`]).
 //!
-//! `cli.rs` has the flags and subcommands, `config.rs` reads the file, and `logging.rs` sets up the node's
-//! own log. `memory/mod.rs` keeps it within its limit. `accounts/mod.rs` and `certificates/mod.rs` load what administrators provide. `backup/mod.rs` and
-//! `check.rs` are the commands `backup`, `backups`, `restore` and `check`.
+//! - `cli.rs` defines the flags and subcommands.
+//! - `config.rs` loads the configuration file.
+//! - `logging.rs` sets up diagnostic logging.
+//! - `memory/mod.rs` keeps the process within its memory limit.
+//! - `accounts/mod.rs` and `certificates/mod.rs` load the accounts and certificates that administrators
+//!   provide.
+//! - `backup/mod.rs` and `check.rs` implement the subcommands `backup`, `backups`, `restore` and `check`.
 
 mod accounts;
 mod admin;
@@ -17,7 +21,8 @@ mod check;
 pub mod cli;
 mod config;
 mod startup;
-// Not a Cargo feature that only tests enable: Cargo would then build the node twice.
+// Gated on debug builds rather than on a test-only Cargo feature, which would make Cargo build the crate
+// twice.
 #[cfg(debug_assertions)]
 pub mod fuzz_targets;
 mod listeners;

@@ -1,4 +1,4 @@
-//! The node's own log, on standard error.
+//! Sets up diagnostic logging to standard error.
 
 use std::{
     io::{self, IsTerminal},
@@ -29,7 +29,7 @@ pub(crate) fn init(telemetry: &Telemetry) {
 
 pub(crate) fn set_level(level: LogLevel) {
     if let Some(filter) = FILTER.get() {
-        // Fails only if the subscriber is gone, and it lasts as long as the process.
+        // Fails only if the subscriber was dropped, but the subscriber lives as long as the process.
         let _ = filter.reload(targets(level));
     }
 }
@@ -42,8 +42,8 @@ fn targets(level: LogLevel) -> Targets {
         LogLevel::Debug => LevelFilter::DEBUG,
         LogLevel::Trace => LevelFilter::TRACE,
     };
-    // Raft logs every message that could not be delivered. The node logs the problem once, in plain
-    // words.
-    let of_raft = if level >= LevelFilter::DEBUG { level } else { LevelFilter::OFF };
-    Targets::new().with_default(level).with_target("openraft", of_raft)
+    // openraft logs every undelivered message, so its output is enabled only at debug level and above. The
+    // node itself logs such a problem once.
+    let openraft_level = if level >= LevelFilter::DEBUG { level } else { LevelFilter::OFF };
+    Targets::new().with_default(level).with_target("openraft", openraft_level)
 }

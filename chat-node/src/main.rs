@@ -1,7 +1,9 @@
-//! The `chat-node` program.
+//! Entry point of the `chat-node` binary.
 
-/// Messages are allocated in one thread and freed in another, and many live for a long time. With
-/// the C library's allocator, that would take much of a worker's time.
+/// The global allocator, mimalloc.
+///
+/// Messages are allocated on one thread and freed on another, and many are long-lived. With the libc
+/// allocator, this pattern would take a large share of a worker's CPU time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,9 +1,11 @@
-//! The identity provider (OpenID Connect) with whose tokens people sign in. Requests to it block, so threads
-//! of its own verify the tokens.
+//! Sign-in with tokens from an OpenID Connect identity provider. Requests to the provider block, so tokens
+//! are verified on dedicated threads.
 //!
-//! - `provider.rs`: its keys and addresses. `client.rs`: HTTP requests to it.
-//! - `token.rs` and `signatures.rs` verify tokens; `sign_in.rs` gets one for the web client.
-//! - `claims.rs` of a token, `user_info.rs` for those that it lacks, and `policy.rs`, which makes a person of them.
+//! - `provider.rs` fetches the provider's keys and endpoints, using the HTTP client in `client.rs`.
+//! - `token.rs` and `signatures.rs` verify tokens.
+//! - `sign_in.rs` obtains a token for the web client.
+//! - `claims.rs` reads a token's claims, and `user_info.rs` fetches missing claims.
+//! - `policy.rs` maps claims to a user.
 
 use std::{
     io,
@@ -29,21 +31,23 @@ mod signatures;
 mod token;
 mod user_info;
 
-/// The provider's keys are fetched again after this time, since it may have revoked some.
+/// Maximum age of the cached signing keys. Older keys are fetched again, since the provider may have revoked
+/// them.
 const MAX_AGE: Duration = Duration::from_secs(3600);
-/// Minimum time between requests for keys: anybody can send a token with an unknown one.
+/// Minimum interval between fetches of the signing keys. Any client can trigger a fetch by sending a token
+/// with an unknown key ID.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
-/// Tokens that are verified at the same time: each may wait for the UserInfo endpoint.
+/// Number of threads that verify tokens. A verification may block on the UserInfo endpoint.
 const THREADS: usize = 4;
 
 const NO_ANSWER: &str = "The identity provider does not answer at the moment, please try again in a minute";
 
-/// Clones are handles to the same threads, which end with the last of them.
+/// A handle to the thread pool that verifies tokens. The threads exit when the last handle is dropped.
 #[derive(Clone)]
 pub(crate) struct TokenVerifier(Option<mpsc::Sender<(TokenJob, ReplyTo)>>);
 
 impl TokenVerifier {
-    /// Starts the threads, if people sign in with tokens.
+    /// Starts the verifier threads. Starts none if no identity provider is configured.
     pub(crate) fn start(provider: Option<Arc<IdentityProvider>>) -> io::Result<Self> {
         let Some(provider) = provider else { return Ok(Self(None)) };
         let (sender, jobs) = mpsc::channel::<(TokenJob, ReplyTo)>();
@@ -51,12 +55,12 @@ impl TokenVerifier {
         for _ in 0..THREADS {
             let (provider, jobs) = (Arc::clone(&provider), Arc::clone(&jobs));
             thread::Builder::new().name("identity-provider".into()).spawn(move || {
-                // Reports a mistake in the configuration before anybody signs in.
+                // Fetch the keys early, so that a configuration error is logged before the first sign-in.
                 let _ = provider.known(None);
                 let next = || jobs.lock().unwrap_or_else(PoisonError::into_inner).recv();
                 while let Ok((job, reply_to)) = next() {
                     let person = provider.person(job.token());
-                    // A worker that has ended needs no result.
+                    // Sending fails only if the worker has stopped, and then the result is not needed.
                     let _ = reply_to.commands.send(WorkerCommand::TokenVerified(job.finish(person)));
                     reply_to.worker_waker.notify();
                 }
@@ -67,24 +71,25 @@ impl TokenVerifier {
 
     pub(crate) fn verify(&self, job: TokenJob, reply_to: &ReplyTo) {
         if let Some(sender) = &self.0 {
-            // The threads only end after the last handle.
+            // The threads run until the last handle is dropped, so sending cannot fail.
             let _ = sender.send((job, reply_to.clone()));
         }
     }
 }
 
 pub(crate) struct IdentityProvider {
-    /// As at the start: only its fixed part is valid.
+    /// The provider's configuration at startup. Read reloadable settings from `policy` instead, since they
+    /// may be stale here.
     config: config::IdentityProvider,
     policy: Mutex<Arc<Policy>>,
     fetched: Mutex<Fetched>,
 }
 
-/// The provider as it was last fetched.
+/// The cached signing keys and endpoints of the identity provider.
 #[derive(Default)]
 struct Fetched {
     provider: Option<Arc<Provider>>,
-    /// When the provider was last asked.
+    /// Time of the last fetch attempt, whether or not it succeeded.
     tried_at: Option<Instant>,
 }
 
@@ -100,7 +105,7 @@ impl IdentityProvider {
         }))
     }
 
-    /// Takes over a configuration with the same fixed part.
+    /// Applies a reloaded configuration. Settings that require a restart must be unchanged.
     pub(crate) fn reconfigure(&self, config: &config::NodeConfig) {
         let Some(policy) = Policy::of(config) else { return };
         if policy.config.allow != self.policy().config.allow {
@@ -113,7 +118,9 @@ impl IdentityProvider {
         Arc::clone(&self.policy.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The person for whom the provider has issued the token. An error is for the person who sent it.
+    /// Verifies an ID token and returns the authenticated user. An error is a message for the client.
+    ///
+    /// `tokens` is the ID token, optionally followed by an access token.
     fn person(&self, tokens: &str) -> Result<Person, String> {
         let (token, access_token) = user_info::split(tokens);
         let key_id = token::key_id(token)?;
@@ -125,20 +132,22 @@ impl IdentityProvider {
         Ok(self.policy().person(&claims))
     }
 
-    /// The provider with the key of this id, if it has that. Asks it again if the key is unknown, or
-    /// what is known is old.
+    /// Returns the provider's signing keys and endpoints, or `None` if they have never been fetched
+    /// successfully.
+    ///
+    /// Refreshes the cache first if it has expired or does not contain `key_id`. Refreshes are rate-limited.
     fn known(&self, key_id: Option<&str>) -> Option<Arc<Provider>> {
-        let mut fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
-        let age = fetched.tried_at.map(|at| at.elapsed());
-        let is_current = fetched.provider.as_ref().is_some_and(|provider| {
+        let mut cache = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
+        let age = cache.tried_at.map(|at| at.elapsed());
+        let is_current = cache.provider.as_ref().is_some_and(|provider| {
             age.is_some_and(|age| age < MAX_AGE) && key_id.is_none_or(|id| provider.keys.find(id).is_some())
         });
         if !is_current && age.is_none_or(|age| age >= MIN_INTERVAL) {
-            fetched.tried_at = Some(Instant::now());
+            cache.tried_at = Some(Instant::now());
             match Provider::fetch(&self.config) {
                 Ok(provider) if provider.keys.keys.is_empty() => {
                     tracing::warn!(issuer = self.config.issuer, "{}", token::NO_PUBLIC_KEY);
-                    fetched.provider = Some(Arc::new(provider));
+                    cache.provider = Some(Arc::new(provider));
                 }
                 Ok(provider) => {
                     tracing::info!(
@@ -146,7 +155,7 @@ impl IdentityProvider {
                         keys = provider.keys.keys.len(),
                         "read the keys of the identity provider"
                     );
-                    fetched.provider = Some(Arc::new(provider));
+                    cache.provider = Some(Arc::new(provider));
                 }
                 Err(error) => {
                     tracing::warn!(
@@ -157,7 +166,7 @@ impl IdentityProvider {
                 }
             }
         }
-        fetched.provider.clone()
+        cache.provider.clone()
     }
 }
 
@@ -165,8 +174,8 @@ fn warn_of_strangers(config: &config::IdentityProvider) {
     if !config.excludes_strangers() && may_be_address(&config.username_claim) {
         tracing::warn!(
             issuer = config.issuer,
-            "everybody whom the identity provider knows can sign in, so new accounts that are named after an email \
-             address get no operator rights by that name: set accounts.oidc.allow, such as [{{domains: [example.org]}}]"
+            "every user of the identity provider can sign in, so new accounts named after an email address are not \
+             granted operator rights by name: set accounts.oidc.allow, for example to [{{domains: [example.org]}}]"
         );
     }
 }

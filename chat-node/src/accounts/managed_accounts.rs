@@ -1,7 +1,7 @@
-//! Accounts that administrators manage: a directory with a file for each of them, such as a mounted
-//! Secret. A thread reads it again when it changes.
+//! Loads the accounts that administrators manage from a directory with one file per account, such as a
+//! mounted Secret. A background thread reloads the directory when it changes.
 //!
-//! Each line of a file is a password, the hash of one, or a certificate.
+//! Each line of a file is a password, a password hash or a certificate fingerprint.
 
 use std::{
     collections::BTreeMap,
@@ -26,49 +26,52 @@ use contract::{
 
 use crate::{accounts::password_text, worker::password_hasher::ITERATIONS};
 
-/// Time between checks of the directory.
+/// Minimum interval between polls of the accounts directory.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// With thousands of files it is longer, so that reading them takes about a percent of a core.
+/// Poll interval per account file. With thousands of files, this keeps polling at about 1 % of a CPU core.
 const POLL_TIME_PER_FILE: Duration = Duration::from_millis(1);
-/// Time for which a change must last: an editor empties a file before it writes it.
+/// How long a file change must be stable before it is applied. Editors truncate a file before they write it.
 const SETTLES_WITHIN: Duration = Duration::from_millis(200);
-/// Number of unusable entries that the status and the log name.
+/// Maximum number of invalid account files listed in the status and in log messages.
 const MAX_NAMED: usize = 20;
 const MAX_PASSWORD_BYTES: usize = 300;
-/// Maximum size of a file.
+/// Maximum size of an account file.
 const MAX_FILE_BYTES: usize = 4096;
-/// Begins the line of a certificate, before the SHA-256 of it.
+/// Prefix of a line that contains a certificate's SHA-256 fingerprint.
 const CERTIFICATE: &str = "certificate:";
 
-/// Why an entry is unusable.
+/// The reason why an account file cannot be used.
 #[derive(Clone, Debug, PartialEq)]
 enum Problem {
-    /// It counts as missing.
+    /// The file is empty or contains only whitespace. It is treated as if it did not exist.
     Blank,
-    /// Its account stays as it is.
+    /// The file cannot be read or is invalid. Its account is left unchanged.
     Unreadable(String),
 }
 
-/// The files by name, or why their directory cannot be read.
+/// The parsed account files by file name, or an error message if the directory cannot be read.
 type Files<T> = Result<BTreeMap<String, Result<T, Problem>>, String>;
 
-/// The directory as it was last read; none if the node has no such directory.
+/// The result of one scan of the accounts directory. Holds `None` if no directory is configured.
 pub(crate) struct Reading(Option<Files<Credentials>>);
 
 impl Reading {
-    /// None if the directory cannot be read.
+    /// Returns the credentials by account name, or `None` if the accounts directory could not be read.
     pub(crate) fn entries(&self) -> Option<ManagedEntries> {
-        // Accounts of an earlier configuration are to be locked.
+        // No directory is configured. An empty set locks the managed accounts of an earlier configuration.
         let Some(files) = &self.0 else { return Some(ManagedEntries::new()) };
         let present = files.as_ref().ok()?.iter().filter(|(_, entry)| **entry != Err(Problem::Blank));
         Some(present.map(|(name, entry)| (name.clone(), entry.clone().ok())).collect())
     }
 
     pub(crate) fn status(&self, room: &Directory) -> Option<ManagedAccountsStatus> {
-        let longest = usize::from(room.settings().limits.nick_length);
+        let max_nick_length = usize::from(room.settings().limits.nick_length);
         let mut status = ManagedAccountsStatus::default();
         let mut add = |entry: &str, problem: Option<String>| {
-            let Some(problem) = problem else { return status.usable += 1 };
+            let Some(problem) = problem else {
+                status.usable += 1;
+                return;
+            };
             status.unusable += 1;
             if status.problems.len() < MAX_NAMED {
                 status.problems.push(EntryProblem { entry: entry.to_owned(), problem });
@@ -78,9 +81,12 @@ impl Reading {
             Err(error) => add(".", Some(format!("the directory cannot be read: {error}"))),
             Ok(files) => {
                 for (name, entry) in files {
-                    let is_too_long = name.len() > longest && !room.is_or_was_managed(name);
-                    let too_long =
-                        || format!("its name has more than {longest} bytes: raise chat.limits.nickLength");
+                    let is_too_long = name.len() > max_nick_length && !room.is_or_was_managed(name);
+                    let too_long = || {
+                        format!(
+                            "its name has more than {max_nick_length} bytes: raise chat.limits.nickLength"
+                        )
+                    };
                     add(name, entry.as_ref().err().map(Problem::text).or_else(|| is_too_long.then(too_long)));
                 }
             }
@@ -100,8 +106,10 @@ impl Problem {
     }
 }
 
-/// Starts the thread. It sends a reading once, and again after every change. `network` keeps equal
-/// passwords of two rooms from having equal hashes.
+/// Spawns a thread that watches the accounts directory. The channel receives an initial scan, and another
+/// after every change.
+///
+/// `network` is part of the salt, so that the same password hashes differently in different rooms.
 pub(crate) fn watch(directory: Option<PathBuf>, network: String) -> io::Result<mpsc::Receiver<Reading>> {
     let (sender, readings) = mpsc::channel();
     thread::Builder::new().name("managed-accounts".into()).spawn(move || {
@@ -141,23 +149,26 @@ fn log(directory: &Path, found: &Files<Vec<Secret>>) {
         Ok(files) => files,
         Err(error) => {
             let directory = directory.display();
-            return tracing::warn!(%directory, error, "cannot read the accounts: the previous ones stay");
+            return tracing::warn!(%directory, error, "cannot read the managed accounts; keeping the previous ones");
         }
     };
     let problems = files.iter().filter_map(|(entry, lines)| Some((entry, lines.as_ref().err()?.text())));
     for (entry, problem) in problems.take(MAX_NAMED) {
-        tracing::warn!(entry, problem, "this entry of the managed accounts is unusable");
+        tracing::warn!(entry, problem, "a managed account's file is unusable");
     }
     let accounts = files.values().filter(|lines| lines.is_ok()).count();
-    tracing::info!(accounts, "read the accounts of the administrators");
+    tracing::info!(accounts, "loaded the managed accounts");
 }
 
-/// The same on every node and after every restart, so that an unchanged password has the same hash.
+/// Derives an account's password salt from the network and account names.
+///
+/// The salt is deterministic, so an unchanged password has the same hash on every node and after every
+/// restart.
 fn salt(network: &str, account: &str) -> [u8; 16] {
     derived_salt(format!("{network}\0{}", account.to_ascii_lowercase()).as_bytes())
 }
 
-/// A line of an account's file.
+/// A credential parsed from one line of an account file.
 #[derive(Clone, Debug, PartialEq)]
 enum Secret {
     Password(String),
@@ -181,7 +192,8 @@ fn credentials(lines: &[Secret], salt: [u8; 16]) -> Credentials {
     credentials
 }
 
-/// Reads the lines by account. Files whose names begin with a dot belong to Kubernetes.
+/// Reads and parses all account files in `directory`. Skips dotfiles, which Kubernetes creates in mounted
+/// volumes.
 fn read(directory: &Path) -> Files<Vec<Secret>> {
     let mut files = BTreeMap::new();
     let mut spellings: BTreeMap<Folded, Vec<String>> = BTreeMap::new();
@@ -196,8 +208,10 @@ fn read(directory: &Path) -> Files<Vec<Secret>> {
     }
     for mut names in spellings.into_values().filter(|names| names.len() > 1) {
         names.sort();
-        let problem =
-            format!("{} are one account, since names are not case-sensitive: keep one", names.join(" and "));
+        let problem = format!(
+            "{} are the same account, because names are case-insensitive: keep only one",
+            names.join(" and ")
+        );
         files.extend(names.into_iter().map(|name| (name, Err(Problem::Unreadable(problem.clone())))));
     }
     Ok(files)
@@ -209,14 +223,14 @@ fn read_entry(account: &str, file: &Path) -> Result<Vec<Secret>, Problem> {
                        the password as its content";
         return Err(Problem::Unreadable(problem.to_owned()));
     }
-    // Opening a pipe would wait for ever.
+    // Opening a FIFO would block forever.
     if !file.is_file() {
         return Err(Problem::Unreadable("it is not a file".to_owned()));
     }
     let mut bytes = Vec::new();
-    // UTF-16 takes twice the bytes.
-    let most = 4 * MAX_FILE_BYTES as u64;
-    let read = File::open(file).and_then(|file| file.take(most).read_to_end(&mut bytes));
+    // Read more than the limit, because a UTF-16 file is larger than its decoded text.
+    let read_limit = 4 * MAX_FILE_BYTES as u64;
+    let read = File::open(file).and_then(|file| file.take(read_limit).read_to_end(&mut bytes));
     read.map_err(|error| Problem::Unreadable(format!("it cannot be read: {error}")))?;
     match parse(&bytes) {
         Ok(lines) if lines.is_empty() => Err(Problem::Blank),
@@ -224,7 +238,7 @@ fn read_entry(account: &str, file: &Path) -> Result<Vec<Secret>, Problem> {
     }
 }
 
-/// The lines of an account's file. The error does not have their text.
+/// Parses the contents of an account file. Error messages never include the contents.
 fn parse(bytes: &[u8]) -> Result<Vec<Secret>, &'static str> {
     let text = contract::text::decode(bytes).filter(|text| text.len() <= MAX_FILE_BYTES);
     let text = text.ok_or("it must be text of at most 4096 bytes")?;
@@ -237,12 +251,11 @@ fn parse(bytes: &[u8]) -> Result<Vec<Secret>, &'static str> {
 
 fn secret(line: &str) -> Result<Secret, &'static str> {
     if let Some(certificate) = line.strip_prefix(CERTIFICATE) {
-        let problem =
-            "a certificate is written as the SHA-256 of it: 64 hexadecimal digits after certificate:";
+        let problem = "a certificate must be given as its SHA-256 fingerprint: 64 hexadecimal digits after certificate:";
         return fingerprint(certificate).map(Secret::Certificate).ok_or(problem);
     }
     if line.starts_with(password_text::PREFIX) {
-        let problem = "the hash of its password is incomplete: print it again with chat-node hash-password";
+        let problem = "its password hash is incomplete: generate it again with chat-node hash-password";
         return password_text::parse(line).map(Secret::Hash).ok_or(problem);
     }
     if line.len() > MAX_PASSWORD_BYTES {
@@ -251,7 +264,8 @@ fn secret(line: &str) -> Result<Secret, &'static str> {
     Ok(Secret::Password(line.to_owned()))
 }
 
-/// `openssl x509 -fingerprint -sha256` writes colons.
+/// Parses a hexadecimal SHA-256 fingerprint. Ignores spaces, and the colons that
+/// `openssl x509 -fingerprint -sha256` prints.
 fn fingerprint(text: &str) -> Option<Fingerprint> {
     let digits: Vec<u8> = text
         .chars()

@@ -1,4 +1,5 @@
-//! Where accounts come from besides registration: files of the administrators, and an identity provider.
+//! Sources of accounts other than self-registration: files managed by administrators, and an OIDC identity
+//! provider.
 
 pub(crate) mod identity_provider;
 pub(crate) mod managed_accounts;

@@ -1,5 +1,5 @@
-//! Hashes of passwords as text, in the form that PostgreSQL and other servers use (RFC 5803):
-//! `SCRAM-SHA-256$<iterations>:<salt>$<stored key>:<server key>`.
+//! Formats and parses SCRAM password hashes in the text format of RFC 5803, which PostgreSQL and other
+//! servers also use: `SCRAM-SHA-256$<iterations>:<salt>$<stored key>:<server key>`.
 
 use std::io::{self, BufRead, IsTerminal};
 
@@ -11,7 +11,8 @@ use crate::worker::password_hasher::ITERATIONS;
 
 pub(crate) const PREFIX: &str = "SCRAM-SHA-256$";
 
-/// Reads a password from the terminal, which does not show it, or from standard input. Returns its hash.
+/// Reads a password and returns its hash. Prompts without echo on a terminal, and otherwise reads a line from
+/// standard input.
 pub(crate) fn run() -> io::Result<String> {
     let password = if io::stdin().is_terminal() {
         rpassword::prompt_password("Password: ")?

@@ -1,5 +1,5 @@
-//! Administrative requests: moving clients to other nodes, hibernation, and for nodes that replicate a log
-//! bootstrap, unsafe recovery, leadership transfer and removal of members.
+//! Handlers for the control API: moving clients to other nodes, and hibernation. Raft nodes also handle
+//! bootstrap, unsafe recovery, leadership transfer and member removal.
 
 use std::time::Duration;
 
@@ -31,9 +31,9 @@ pub(crate) fn is_control_path(path: &str) -> bool {
 
 pub(crate) async fn answer(cluster: &Control, request: Request<Incoming>) -> Response<Body> {
     let path = request.uri().path().to_owned();
-    let wanted = if path.starts_with(MEMBERS) { Method::DELETE } else { Method::POST };
-    if *request.method() != wanted {
-        return http::method_not_allowed(if wanted == Method::DELETE { "DELETE" } else { "POST" });
+    let allowed_method = if path.starts_with(MEMBERS) { Method::DELETE } else { Method::POST };
+    if *request.method() != allowed_method {
+        return http::method_not_allowed(if allowed_method == Method::DELETE { "DELETE" } else { "POST" });
     }
     if path == BOOTSTRAP {
         return match bootstrap(request).await {
@@ -60,7 +60,7 @@ pub(crate) async fn answer(cluster: &Control, request: Request<Incoming>) -> Res
     }
 }
 
-/// Sends clients to other nodes, if this node serves.
+/// Handles a request to move clients to other nodes. Responds with 409 if this node is not serving.
 pub(crate) async fn move_clients(shared_state: &SharedState, request: Request<Incoming>) -> Response<Body> {
     if *request.method() != Method::POST {
         return http::method_not_allowed("POST");
@@ -78,7 +78,7 @@ pub(crate) async fn move_clients(shared_state: &SharedState, request: Request<In
     http::text(StatusCode::ACCEPTED, "ok\n")
 }
 
-/// Notes that the next signal stops the whole room.
+/// Handles a hibernation notice, which announces that the next shutdown signal stops the whole room.
 pub(crate) async fn hibernate(shared_state: &SharedState, request: Request<Incoming>) -> Response<Body> {
     if *request.method() != Method::POST {
         return http::method_not_allowed("POST");
@@ -134,7 +134,7 @@ fn code(taken: AdminOutcome) -> StatusCode {
 
 pub(crate) fn outcome(done: Result<StatusCode, AdminError>) -> Response<Body> {
     match done {
-        Ok(well) => http::text(well, "ok\n"),
+        Ok(status) => http::text(status, "ok\n"),
         Err(AdminError::NoSuchMember(reason)) => http::text(StatusCode::NOT_FOUND, format!("{reason}\n")),
         Err(AdminError::Refused(reason)) => http::text(StatusCode::CONFLICT, format!("{reason}\n")),
         Err(AdminError::Failed(reason)) => http::text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),

@@ -1,4 +1,4 @@
-//! A disk wrapper that measures the duration of the log's flushes.
+//! A disk wrapper that measures the fsync latency of the write-ahead log.
 
 use std::{
     io,
@@ -10,7 +10,7 @@ use chat_log::disk::{DirectoryLock, Disk, DiskFile, FileInfo};
 
 use crate::worker::stats::DurationHistogram;
 
-/// Histogram of all flushes so far.
+/// A thread-safe histogram of the write-ahead log's fsync durations.
 #[derive(Debug, Default)]
 pub(crate) struct Flushes(Mutex<DurationHistogram>);
 
@@ -19,12 +19,12 @@ impl Flushes {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn observe(&self, began: Instant) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).observe(began.elapsed());
+    fn observe(&self, started_at: Instant) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).observe(started_at.elapsed());
     }
 }
 
-/// Prefix of the log's own files.
+/// File name prefix of write-ahead log files.
 const LOG_FILES: &str = "wal-";
 
 pub(crate) struct MeasuredDisk<D> {
@@ -42,8 +42,10 @@ impl<D: Disk> MeasuredDisk<D> {
         Self { inner, flushes }
     }
 
-    /// Snapshots are written in parallel to the log and their flushes are not urgent, so they are
-    /// not measured.
+    /// Wraps a write-ahead log file so that its fsyncs are timed. Returns other files unchanged.
+    ///
+    /// Snapshots are not timed, because they are written concurrently with the log and their latency is not
+    /// critical.
     fn measured(&self, name: &str, inner: Box<dyn DiskFile>) -> Box<dyn DiskFile> {
         if name.starts_with(LOG_FILES) {
             Box::new(MeasuredFile { inner, flushes: Arc::clone(&self.flushes) })
@@ -105,9 +107,9 @@ impl DiskFile for MeasuredFile {
     }
 
     fn sync_data(&mut self) -> io::Result<()> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let result = self.inner.sync_data();
-        self.flushes.observe(began);
+        self.flushes.observe(started_at);
         result
     }
 

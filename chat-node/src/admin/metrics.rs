@@ -1,7 +1,8 @@
-//! Prometheus metrics of the node, computed on request.
+//! The node's Prometheus metrics, computed at scrape time.
 
 use std::{fmt, sync::Arc, sync::atomic::Ordering};
 
+use chat_log::log::LogStatus;
 use contract::metrics::{
     ACKNOWLEDGE_SECONDS, BUILD, CERTIFICATE_NOT_AFTER_SECONDS, CONNECTIONS, CONNECTIONS_CLOSED, DELIVERIES,
     EVENTS_READ, FLUSH_SECONDS, HISTORY_BYTES, HISTORY_DAMAGED_CHUNKS, HISTORY_FULL_SHARDS,
@@ -18,7 +19,7 @@ use prometheus_client::{
 use crate::{
     admin::shared_state::SharedState,
     listeners::admission::Refusal,
-    worker::stats::{BUCKETS, DurationHistogram},
+    worker::stats::{BUCKETS, DurationHistogram, Totals},
 };
 
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -48,16 +49,30 @@ impl fmt::Debug for NodeCollector {
 
 impl Collector for NodeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let totals = self.0.totals();
+        let log = self.0.log.status();
+
+        self.encode_connections(&mut encoder, &totals)?;
+        self.encode_messages(&mut encoder, &totals)?;
+        self.encode_history(&mut encoder)?;
+        self.encode_sessions(&mut encoder, &totals)?;
+        self.encode_latencies(&mut encoder, &totals)?;
+        self.encode_log(&mut encoder, &log)?;
+        self.encode_certificates(&mut encoder)
+    }
+}
+
+impl NodeCollector {
+    /// Encodes the numbers of open and closed client connections.
+    fn encode_connections(&self, encoder: &mut DescriptorEncoder<'_>, totals: &Totals) -> fmt::Result {
         let shared_state = &self.0;
+        let counters = &totals.counters;
         let stats = || shared_state.worker_pool.workers().iter().map(|worker| &worker.stats);
         let tcp: u32 = stats().map(|worker| worker.tcp.load(Ordering::Relaxed)).sum();
         let websocket: u32 = stats().map(|worker| worker.websocket.load(Ordering::Relaxed)).sum();
-        let totals = shared_state.totals();
-        let counters = totals.counters;
-        let log = shared_state.log.status();
 
-        family(
-            &mut encoder,
+        encode_family(
+            encoder,
             (CONNECTIONS, "Open client connections", MetricType::Gauge),
             "kind",
             [
@@ -72,110 +87,148 @@ impl Collector for NodeCollector {
         ]
         .into_iter()
         .chain(Refusal::ALL.map(|refusal| {
-            let later = if refusal == Refusal::NodeFull { counters.closed_full } else { 0 };
-            (refusal.label(), shared_state.admission.refused(refusal) + later)
+            let closed_by_workers = if refusal == Refusal::NodeFull { counters.closed_full } else { 0 };
+            (refusal.label(), shared_state.admission.refused(refusal) + closed_by_workers)
         }));
-        family(
-            &mut encoder,
-            (CONNECTIONS_CLOSED, "Connections refused or closed by the server", MetricType::Counter),
+        encode_family(
+            encoder,
+            (CONNECTIONS_CLOSED, "Connections rejected or closed by the server", MetricType::Counter),
             "reason",
             closed.map(|(reason, count)| (reason.to_owned(), ConstCounter::new(count))),
-        )?;
-        single(
-            &mut encoder,
+        )
+    }
+
+    /// Encodes the counters for acknowledged and delivered messages, and for clients that saw lost messages.
+    fn encode_messages(&self, encoder: &mut DescriptorEncoder<'_>, totals: &Totals) -> fmt::Result {
+        let shared_state = &self.0;
+        let counters = &totals.counters;
+        let stats = || shared_state.worker_pool.workers().iter().map(|worker| &worker.stats);
+        encode_single(
+            encoder,
             (MESSAGES, "Messages acknowledged to their senders", MetricType::Counter),
             &ConstCounter::new(counters.acknowledged),
         )?;
-        single(
-            &mut encoder,
+        encode_single(
+            encoder,
             (DELIVERIES, "Messages delivered to recipients' connections", MetricType::Counter),
             &ConstCounter::new(counters.deliveries),
         )?;
         let late: u64 = stats().map(|worker| worker.late_deliveries.load(Ordering::Relaxed)).sum();
-        single(
-            &mut encoder,
+        encode_single(
+            encoder,
             (
                 LATE_DELIVERIES,
-                "Deliveries that waited for the timer because no hint came",
+                "Deliveries delayed until the fallback timer because no wake-up hint arrived",
                 MetricType::Counter,
             ),
             &ConstCounter::new(late),
         )?;
-        single(
-            &mut encoder,
+        encode_single(
+            encoder,
             (
                 RESUMES_AFTER_LOSS,
-                "Clients that returned and had seen messages which the log has lost",
+                "Resuming clients that had seen messages which the log has since lost",
                 MetricType::Counter,
             ),
             &ConstCounter::new(counters.resumed_after_loss),
-        )?;
+        )
+    }
+
+    /// Encodes the size and health of the message history.
+    fn encode_history(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let shared_state = &self.0;
         let history = shared_state.state_summary().history;
         let segments = &shared_state.segments;
         let stored = segments.shards().map(|shard| segments.catalog(shard).bytes()).sum();
         let damaged = segments.shards().map(|shard| segments.damaged(shard).len() as u64).sum();
         for (name, help, value) in [
-            (HISTORY_STORED_BYTES, "Size of its segments on the disk or in the store", stored),
+            (HISTORY_STORED_BYTES, "Size of this node's history segments on disk or in the store", stored),
             (HISTORY_DAMAGED_CHUNKS, "Chunks of history that this node cannot read", damaged),
             (HISTORY_BYTES, "Size of the room's history", history.bytes),
             (HISTORY_MAX_BYTES, "Limit on the size of the room's history", history.max_bytes),
-            (HISTORY_FULL_SHARDS, "Shards in which that limit removes messages", history.full_shards.into()),
+            (
+                HISTORY_FULL_SHARDS,
+                "Shards that remove messages because of the history size limit",
+                history.full_shards.into(),
+            ),
         ] {
-            single(&mut encoder, (name, help, MetricType::Gauge), &ConstGauge::new(value.cast_signed()))?;
+            encode_single(encoder, (name, help, MetricType::Gauge), &ConstGauge::new(value.cast_signed()))?;
         }
-        single(
-            &mut encoder,
-            (NEWCOMERS, "Connections that wait for their turn to log in", MetricType::Gauge),
+        Ok(())
+    }
+
+    /// Encodes the metrics for clients that log in or resume a session.
+    fn encode_sessions(&self, encoder: &mut DescriptorEncoder<'_>, totals: &Totals) -> fmt::Result {
+        let shared_state = &self.0;
+        let counters = &totals.counters;
+        encode_single(
+            encoder,
+            (NEWCOMERS, "Connections queued for login", MetricType::Gauge),
             &ConstGauge::new(i64::from(shared_state.worker_pool.newcomers())),
         )?;
-        single(
-            &mut encoder,
-            (LEFT_EARLY, "Clients that left before they got their session", MetricType::Counter),
+        encode_single(
+            encoder,
+            (LEFT_EARLY, "Clients that disconnected before their session was opened", MetricType::Counter),
             &ConstCounter::new(counters.left_early),
         )?;
-        single(
-            &mut encoder,
+        encode_single(
+            encoder,
             (EVENTS_READ, "Events read for clients that resumed", MetricType::Counter),
             &ConstCounter::new(counters.events_read),
-        )?;
-        histogram(
-            &mut encoder,
+        )
+    }
+
+    /// Encodes the latency histograms for worker event loops, message commits and fsyncs.
+    fn encode_latencies(&self, encoder: &mut DescriptorEncoder<'_>, totals: &Totals) -> fmt::Result {
+        let shared_state = &self.0;
+        encode_histogram(
+            encoder,
             TURN_SECONDS,
-            "Turns of the workers, each of which serves all clients of a worker",
+            "Duration of one iteration of a worker's event loop, which serves all of its clients",
             &totals.turns,
         )?;
-        histogram(
-            &mut encoder,
+        encode_histogram(
+            encoder,
             ACKNOWLEDGE_SECONDS,
             "Time from receiving a message to its commit in the log",
             &totals.acknowledge,
         )?;
-        histogram(
-            &mut encoder,
+        encode_histogram(
+            encoder,
             FLUSH_SECONDS,
-            "Flushes of the write-ahead log",
+            "Duration of fsyncs of the write-ahead log",
             &shared_state.flush_durations(),
-        )?;
-        family(
-            &mut encoder,
-            (SHARD_POSITION, "Last event of a shard", MetricType::Gauge),
+        )
+    }
+
+    /// Encodes each shard's latest event position, the size of the write-ahead log, and the read-only flag.
+    fn encode_log(&self, encoder: &mut DescriptorEncoder<'_>, log: &LogStatus) -> fmt::Result {
+        let shared_state = &self.0;
+        encode_family(
+            encoder,
+            (SHARD_POSITION, "Position of the latest event of a shard", MetricType::Gauge),
             "shard",
             shared_state.state_summary().shards.into_iter().map(|(shard, _, position)| {
                 (shard.to_string(), ConstGauge::new(i64::try_from(position.0).unwrap_or(i64::MAX)))
             }),
         )?;
-        single(
-            &mut encoder,
+        encode_single(
+            encoder,
             (LOG_BYTES, "Size of the write-ahead log on disk", MetricType::Gauge),
             &ConstGauge::new(i64::try_from(log.bytes).unwrap_or(i64::MAX)),
         )?;
-        single(
-            &mut encoder,
-            (READ_ONLY, "1 while the node refuses writes", MetricType::Gauge),
+        encode_single(
+            encoder,
+            (READ_ONLY, "1 while the node rejects writes", MetricType::Gauge),
             &ConstGauge::new(i64::from(log.read_only.is_some() || shared_state.overload().is_some())),
-        )?;
-        family(
-            &mut encoder,
+        )
+    }
+
+    /// Encodes the expiry time of each TLS certificate.
+    fn encode_certificates(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let shared_state = &self.0;
+        encode_family(
+            encoder,
             (
                 CERTIFICATE_NOT_AFTER_SECONDS,
                 "Expiry of the certificate in use, as Unix time",
@@ -189,25 +242,26 @@ impl Collector for NodeCollector {
     }
 }
 
+/// The name, help text and type of a metric.
 type Description<'a> = (&'a str, &'a str, MetricType);
 
-fn single(
+fn encode_single(
     encoder: &mut DescriptorEncoder<'_>,
-    of: Description<'_>,
+    description: Description<'_>,
     metric: &impl EncodeMetric,
 ) -> fmt::Result {
-    let (name, help, kind) = of;
+    let (name, help, kind) = description;
     metric.encode(encoder.encode_descriptor(name, help, None, kind)?)
 }
 
-/// Encodes the same metric for each value of a label.
-fn family<M: EncodeMetric>(
+/// Encodes a metric family with one series for each value of `label`.
+fn encode_family<M: EncodeMetric>(
     encoder: &mut DescriptorEncoder<'_>,
-    of: Description<'_>,
+    description: Description<'_>,
     label: &'static str,
     metrics: impl IntoIterator<Item = (String, M)>,
 ) -> fmt::Result {
-    let (name, help, kind) = of;
+    let (name, help, kind) = description;
     let mut encoder = encoder.encode_descriptor(name, help, None, kind)?;
     for (value, metric) in metrics {
         metric.encode(encoder.encode_family(&[(label, value)])?)?;
@@ -215,7 +269,7 @@ fn family<M: EncodeMetric>(
     Ok(())
 }
 
-fn histogram(
+fn encode_histogram(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,
     help: &str,

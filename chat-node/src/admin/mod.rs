@@ -1,8 +1,8 @@
-//! The admin port: probes, metrics and status. It runs on the main thread, away from the workers,
-//! so that it answers even under load.
+//! The admin HTTP server for probes, metrics and status. It runs on the main thread rather than on a worker,
+//! so that it stays responsive under load.
 //!
-//! The routes are here. `metrics.rs` has the metrics, `shared_state.rs` status, health and reloads, and
-//! `control_api.rs` the operator's requests.
+//! This file routes requests. `metrics.rs` encodes the metrics, `shared_state.rs` handles status, health and
+//! reloads, and `control_api.rs` handles the operator's requests.
 
 pub(crate) mod control_api;
 pub(crate) mod flushes;
@@ -45,44 +45,45 @@ use crate::{
     },
 };
 
-/// Enough for probes, a few scrapers and the operator's watch; more connections indicate a mistake.
+/// Maximum number of concurrent connections per port. It is enough for probes, a few scrapers and the
+/// operator's status watch, so more connections indicate a mistake.
 const MAX_CONNECTIONS: usize = 64;
-/// Time between log messages about refused connections, so that a client that keeps trying does not
-/// fill the log.
+/// Minimum interval between warnings about rejected connections, so that a retrying client cannot flood the
+/// log.
 const LOG_EVERY: Duration = Duration::from_secs(60);
-/// Maximum time between two status lines of a watch.
+/// Maximum interval between updates on a status watch stream.
 const WATCH_MAX_INTERVAL: Duration = Duration::from_secs(1);
-/// Minimum time between two status lines of a watch.
+/// Minimum interval between updates on a status watch stream.
 const WATCH_MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The exit code that a shell reports for SIGKILL.
 const KILLED: i32 = 137;
 
-/// The routes that a port serves.
+/// The set of HTTP routes that a port serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Routes {
     All,
-    /// Probes and metrics; the control port serves the rest.
+    /// Only probes and metrics. The control port serves the other routes.
     Probes,
-    /// `/v1/*`.
+    /// Only the control API under `/v1/`.
     Control,
 }
 
-/// The response to a request for a route that another port serves. Returns `None` for all other
-/// requests, including unknown routes.
+/// Returns a 404 response that points to the correct port if `path` belongs to another port. Returns `None`
+/// otherwise, even for an unknown path.
 pub(crate) fn wrong_port(routes: Routes, path: &str) -> Option<Response<Body>> {
-    let of_control = path.starts_with("/v1/");
+    let is_control_route = path.starts_with("/v1/");
     let text = match routes {
-        Routes::Probes if of_control => {
+        Routes::Probes if is_control_route => {
             "This path is served at the port of listeners.control, which requires a client certificate.\n"
         }
-        Routes::Control if !of_control => "This path is served at the port of listeners.admin.\n",
+        Routes::Control if !is_control_route => "This path is served at the port of listeners.admin.\n",
         _ => return None,
     };
     Some(http::text(StatusCode::NOT_FOUND, text))
 }
 
-/// Serves requests until it is dropped.
+/// Serves the admin port and, if configured, the control port until the future is dropped.
 pub(crate) async fn serve(admin_listeners: AdminListeners, shared_state: Arc<SharedState>) {
     let AdminListeners { admin, admin_routes, control } = admin_listeners;
     let admin = serve_port(admin, None, admin_routes, Arc::clone(&shared_state));
@@ -105,11 +106,11 @@ async fn serve_port(
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let refusal_sender = RefusalSender::new();
     let mut backoff = AcceptBackoff::new();
-    let mut refused = RefusedConnections::default();
+    let mut rejected = RefusedConnections::default();
     loop {
         let Some((stream, _)) = backoff.after(listener.accept().await).await else { continue };
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
-            if let Some(closed) = refused.record(Instant::now()) {
+            if let Some(closed) = rejected.record(Instant::now()) {
                 let port = if routes == Routes::Control { "control" } else { "admin" };
                 tracing::warn!(
                     closed,
@@ -136,7 +137,7 @@ async fn serve_port(
     }
 }
 
-/// Counts connections that were refused because the port was full.
+/// Counts connections rejected at the connection limit, in order to rate-limit warnings about them.
 #[derive(Default)]
 struct RefusedConnections {
     since_logged: u64,
@@ -144,8 +145,8 @@ struct RefusedConnections {
 }
 
 impl RefusedConnections {
-    /// Counts a refused connection. Returns the number since the last log message if it is time for
-    /// another one.
+    /// Records a rejected connection. If a warning is due, returns the number of rejections since the
+    /// previous warning.
     fn record(&mut self, now: Instant) -> Option<u64> {
         self.since_logged += 1;
         if self.last_logged.is_some_and(|last_logged| now.duration_since(last_logged) < LOG_EVERY) {
@@ -229,7 +230,7 @@ fn status_line(shared_state: &SharedState) -> String {
     line
 }
 
-/// Streams status lines: one immediately, one after each change, and at least one per second.
+/// Streams the node's status as JSON lines: immediately, after each change, and at least once per second.
 fn watch(shared_state: Arc<SharedState>) -> Body {
     let mut changes = shared_state.changes();
     changes.mark_unchanged();
@@ -238,7 +239,8 @@ fn watch(shared_state: Arc<SharedState>) -> Body {
         |(shared_state, mut changes, first)| async move {
             if !first {
                 time::sleep(WATCH_MIN_INTERVAL).await;
-                // An error would mean that the shared state is gone, but this function holds it.
+                // `changed` fails only if the shared state was dropped, but this stream holds a reference to
+                // it.
                 let _ = time::timeout(WATCH_MAX_INTERVAL - WATCH_MIN_INTERVAL, changes.changed()).await;
                 changes.mark_unchanged();
             }
@@ -254,14 +256,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refused_connections_are_logged_once_a_minute() {
+    fn rejected_connections_are_logged_once_a_minute() {
         let start = Instant::now();
-        let mut refused = RefusedConnections::default();
-        assert_eq!(refused.record(start), Some(1));
+        let mut rejected = RefusedConnections::default();
+        assert_eq!(rejected.record(start), Some(1));
         for second in 1..60 {
-            assert_eq!(refused.record(start + Duration::from_secs(second)), None);
+            assert_eq!(rejected.record(start + Duration::from_secs(second)), None);
         }
-        assert_eq!(refused.record(start + LOG_EVERY), Some(60));
+        assert_eq!(rejected.record(start + LOG_EVERY), Some(60));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! State that the node's threads share, and the status computed from it on request.
+//! State shared between the node's threads, and the status and health checks derived from it.
 
 use std::{
     sync::{
@@ -32,9 +32,9 @@ use crate::{
     },
 };
 
-/// A worker whose loop has not run for this time is stuck.
+/// Time after which a worker whose event loop has not run fails the liveness probe.
 const STUCK_MS: u64 = 10_000;
-/// A disk operation that takes longer is considered stuck.
+/// Time after which an unfinished disk operation fails the liveness probe.
 const DISK_STUCK_MS: u64 = 120_000;
 
 /// Lifecycle phase of a node.
@@ -53,33 +53,40 @@ pub(crate) struct SharedState {
     pub(crate) certificates: Certificates,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) segments: Arc<chat_history::SegmentStore>,
-    /// Controls this node's part in the cluster, if the nodes replicate the log themselves.
+    /// Handle for controlling this node's Raft membership, or `None` if the log does not use Raft.
     pub(crate) cluster: Option<Control>,
     pub(crate) flushes: Arc<Flushes>,
     pub(crate) published: Published,
-    /// The configuration that the node runs with.
+    /// The node's current configuration, replaced on each reload.
     pub(crate) config: watch::Sender<Arc<NodeConfig>>,
 }
 
-/// State that changes while the node runs.
+/// The mutable part of the node's status, such as its lifecycle phase and state summary.
 pub(crate) struct Published {
-    state: Mutex<(Phase, StateSummary)>,
-    /// Counts changes that watchers should receive immediately.
+    state: Mutex<PhaseAndSummary>,
+    /// A counter that is incremented to notify status watchers of a change.
     changes: watch::Sender<u64>,
-    /// Until this time of the monotonic clock, in milliseconds, a signal means that the room hibernates.
+    /// Monotonic time in milliseconds until which a shutdown signal is treated as hibernation of the whole
+    /// room.
     hibernation_expected_until_ms: AtomicU64,
+}
+
+#[derive(Clone)]
+struct PhaseAndSummary {
+    phase: Phase,
+    summary: StateSummary,
 }
 
 impl Published {
     pub(crate) fn new() -> Self {
         Self {
-            state: Mutex::new((Phase::Recovering, StateSummary::default())),
+            state: Mutex::new(PhaseAndSummary { phase: Phase::Recovering, summary: StateSummary::default() }),
             changes: watch::Sender::new(0),
             hibernation_expected_until_ms: AtomicU64::new(0),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, (Phase, StateSummary)> {
+    fn lock(&self) -> MutexGuard<'_, PhaseAndSummary> {
         // The values are only replaced as a whole, so they are consistent even after a panic.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -87,12 +94,12 @@ impl Published {
 
 impl SharedState {
     pub(crate) fn set_phase(&self, phase: Phase) {
-        self.published.lock().0 = phase;
+        self.published.lock().phase = phase;
         self.changed();
     }
 
     pub(crate) fn phase(&self) -> Phase {
-        self.published.lock().0
+        self.published.lock().phase
     }
 
     pub(crate) fn expect_hibernation(&self, within: Duration) {
@@ -105,7 +112,7 @@ impl SharedState {
         self.clock.monotonic() < Duration::from_millis(until_ms)
     }
 
-    /// Takes over a configuration with the same fixed part.
+    /// Applies a reloaded configuration. Settings that require a restart must be unchanged.
     pub(crate) fn reconfigure(&self, config: NodeConfig) {
         let config = Arc::new(config);
         logging::set_level(config.telemetry.level);
@@ -126,8 +133,8 @@ impl SharedState {
         }
         let notable = {
             let mut state = self.published.lock();
-            let notable = state.1.differs_notably(&state_summary);
-            state.1 = state_summary;
+            let notable = state.summary.differs_notably(&state_summary);
+            state.summary = state_summary;
             notable
         };
         if notable {
@@ -144,11 +151,11 @@ impl SharedState {
     }
 
     pub(crate) fn state_summary(&self) -> StateSummary {
-        self.published.lock().1.clone()
+        self.published.lock().summary.clone()
     }
 
     pub(crate) fn status(&self) -> NodeStatus {
-        let (phase, state_summary) = self.published.lock().clone();
+        let PhaseAndSummary { phase, summary: state_summary } = self.published.lock().clone();
         let log = self.log.status();
         let (state, reason) = state(phase, self.read_only(&log).or(self.overload().map(str::to_owned)));
         let connections = self.worker_pool.connections();
@@ -191,30 +198,36 @@ impl SharedState {
         }
     }
 
-    /// Why clients cannot join and chat on this node; `None` if they can.
+    /// Returns the reason why the node is not ready for clients, or `None` if it is ready.
     pub(crate) fn readiness_failure(&self) -> Option<String> {
         let (state, reason) = state(self.phase(), self.read_only(&self.log.status()));
         (state != NodeState::Serving).then_some(reason)
     }
 
-    /// Why a client would be refused: the log is read-only, or some worker does not know yet that
-    /// it no longer is.
+    /// Returns the reason why the node rejects writes, or `None` if it accepts them.
+    ///
+    /// After the log becomes writable again, the node counts as read-only until every worker has noticed.
     fn read_only(&self, log: &LogStatus) -> Option<String> {
-        let still =
+        let any_worker_rejects =
             || self.worker_pool.workers().iter().any(|worker| worker.stats.refusing.load(Ordering::Relaxed));
         match log.read_only {
             Some(reason) => Some(reason.to_string()),
-            None => still().then(|| "the log will accept requests again in a moment".to_owned()),
+            None => any_worker_rejects().then(|| "the log will accept requests again in a moment".to_owned()),
         }
     }
 
-    /// Why messages are refused although the log would take them. The node stays ready: all nodes may be overloaded at
-    /// once, and the rollout that gives them more memory waits for ready ones.
+    /// Returns the reason why a worker rejects messages due to overload, or `None` if no worker is
+    /// overloaded.
+    ///
+    /// Overload does not affect readiness. All nodes may be overloaded at once, and a rollout that gives them
+    /// more memory waits for ready nodes.
     pub(crate) fn overload(&self) -> Option<&'static str> {
         self.worker_pool.workers().iter().find_map(|worker| worker.stats.overload())
     }
 
-    /// The component that is permanently stuck; `None` if none is.
+    /// Returns the reason why the liveness probe fails, or `None` if the node is healthy.
+    ///
+    /// The probe fails if the log has a fatal error, or if the disk or a worker has stalled.
     pub(crate) fn liveness_failure(&self) -> Option<String> {
         let now_ms = u64::try_from(self.clock.monotonic().as_millis()).unwrap_or(u64::MAX);
         let log = self.log.status();
@@ -222,7 +235,7 @@ impl SharedState {
             return Some(format!("the log has failed: {reason}"));
         }
         if log.disk_busy_since_ms.is_some_and(|since| now_ms.saturating_sub(since) > DISK_STUCK_MS) {
-            return Some(format!("the disk has not answered for {} s", DISK_STUCK_MS / 1000));
+            return Some(format!("the disk has not responded for {} s", DISK_STUCK_MS / 1000));
         }
         self.worker_pool
             .workers()
@@ -231,7 +244,7 @@ impl SharedState {
             .map(|stuck| format!("worker {stuck} has not responded for {} s", STUCK_MS / 1000))
     }
 
-    /// The totals of all workers.
+    /// Returns the statistics of all workers, summed.
     pub(crate) fn totals(&self) -> crate::worker::stats::Totals {
         self.worker_pool.workers().iter().map(|worker| worker.stats.totals()).fold(
             Default::default(),

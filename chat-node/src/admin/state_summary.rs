@@ -1,4 +1,4 @@
-//! Summary of the state, as one worker sees it.
+//! A summary of the room's replicated state, taken from one worker's replica.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use chat_state::{
 };
 use contract::{deletion::PendingDeletions, history_size::HistorySize, status::ManagedAccountsStatus};
 
-/// The part of a summary that may be long, and is computed once a second.
+/// Warnings for the node's status. They can be large, so they are recomputed only once per second.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Warnings {
     pub(crate) pending_deletions: Option<PendingDeletions>,
@@ -23,12 +23,13 @@ pub(crate) struct StateSummary {
     pub(crate) detached: u32,
     pub(crate) users: u32,
     pub(crate) channels: u32,
-    /// The lowest revision of all shards.
+    /// The lowest settings revision that any shard has applied.
     pub(crate) settings_revision: u64,
     pub(crate) feature_level: u16,
     pub(crate) history: HistorySize,
     pub(crate) data_id: Option<DataId>,
-    /// See [`BackgroundJobs::tolerated_failures`].
+    /// Number of simultaneous node failures that the room should tolerate. See
+    /// [`BackgroundJobs::tolerated_failures`].
     pub(crate) tolerated_failures: Option<u16>,
     pub(crate) shards: Vec<(ShardId, Index, Position)>,
     pub(crate) warnings: Arc<Warnings>,
@@ -46,7 +47,7 @@ impl StateSummary {
             users: count(directory.user_count()),
             channels: count(channels.iter().map(ChannelShard::channel_count).sum()),
             settings_revision: revisions.chain([directory.settings().revision]).min().unwrap_or(0),
-            // The directory is always raised first.
+            // The feature level is always raised in the directory shard first.
             feature_level: directory.level().0,
             history: HistorySize {
                 bytes: channels.iter().map(ChannelShard::history_bytes).sum(),
@@ -62,8 +63,9 @@ impl StateSummary {
         }
     }
 
-    /// Whether watchers should receive the difference immediately. Positions do not count, since
-    /// every message changes them.
+    /// Returns whether the summaries differ enough to notify status watchers immediately.
+    ///
+    /// Log positions are ignored, since they change with every message.
     pub(crate) fn differs_notably(&self, other: &Self) -> bool {
         let notable = |state_summary: &Self| {
             let Self {
@@ -74,7 +76,7 @@ impl StateSummary {
                 settings_revision,
                 feature_level,
                 history,
-                // Comes with a feature level.
+                // The data ID appears together with a new feature level, which is compared.
                 data_id: _,
                 tolerated_failures,
                 shards: _,

@@ -1,4 +1,4 @@
-//! Sends the requests about backups to the nodes at an address.
+//! An HTTP client for the backup and history endpoints of a room's nodes.
 
 use std::{
     error::Error,
@@ -22,15 +22,15 @@ use rustls::{
 use super::{BackupError, Failure};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for each piece of the answer; a node encodes a whole shard before it sends it.
+/// Timeout for each read of the response. It is long because a node encodes a whole shard before sending it.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_REASON_BYTES: u64 = 500;
 
-/// The nodes of a room.
+/// An HTTP client that sends backup and history requests to a room's nodes.
 pub(super) struct Nodes {
-    /// `HOST:PORT`, or several with commas between them. A host may have several addresses.
+    /// Comma-separated `HOST:PORT` addresses of the nodes. Each host may resolve to several IP addresses.
     address: String,
-    /// For a control port, with the name in the nodes' certificate.
+    /// The TLS configuration and expected server name for the control port, or `None` for plain HTTP.
     tls: Option<(ClientConfig, String)>,
 }
 
@@ -50,41 +50,45 @@ impl Nodes {
         Ok(Self { address: address.to_owned(), tls })
     }
 
-    /// The answer of the first node that sends a backup.
+    /// Requests a backup from each node in turn, and returns the first successful response.
     pub(super) fn request(&self) -> Result<Response, Failure> {
-        let (_, answer) =
-            self.first_that("sends a backup", |client, origin| client.get(format!("{origin}{BACKUP}")))?;
-        Ok(answer)
+        let (_, response) =
+            self.first_that("could send a backup", |client, origin| client.get(format!("{origin}{BACKUP}")))?;
+        Ok(response)
     }
 
-    /// The first node that accepts a request, and its answer.
+    /// Sends a request to each node in turn until one succeeds, and returns that node's address and response.
+    ///
+    /// `action` describes the request in the error message, such as "could send a backup".
     pub(super) fn first_that(
         &self,
-        does: &str,
+        action: &str,
         request: impl Fn(&Client, &str) -> RequestBuilder,
     ) -> Result<(SocketAddr, Response), Failure> {
-        let mut refusals = Vec::new();
+        let mut failures = Vec::new();
         for name in self.address.split(',') {
             let addresses = name.to_socket_addrs().map_err(|error| Failure {
-                reason: format!("cannot find {name}: {error}. Does a node of the room run?"),
+                reason: format!("cannot resolve {name}: {error}. Is a node of the room running?"),
                 may_pass: true,
             })?;
             for address in addresses {
                 match self.ask(address, &request) {
-                    Ok(answer) => return Ok((address, answer)),
-                    Err(refusal) => refusals.push((address, refusal)),
+                    Ok(response) => return Ok((address, response)),
+                    Err(failure) => failures.push((address, failure)),
                 }
             }
         }
         let reasons: Vec<_> =
-            refusals.iter().map(|(address, refusal)| format!("{address}: {}", refusal.reason)).collect();
+            failures.iter().map(|(address, failure)| format!("{address}: {}", failure.reason)).collect();
         Err(Failure {
-            reason: format!("no node at {} {does}. {}", self.address, reasons.join("; ")),
-            may_pass: refusals.iter().any(|(_, refusal)| refusal.may_pass),
+            reason: format!("no node at {} {action}. {}", self.address, reasons.join("; ")),
+            may_pass: failures.iter().any(|(_, failure)| failure.may_pass),
         })
     }
 
-    /// `request` is given the node's URL without a path.
+    /// Sends a request to the node at `address`. An unsuccessful HTTP status is returned as an error.
+    ///
+    /// `request` builds the request from the client and the node's base URL.
     pub(super) fn ask(
         &self,
         address: SocketAddr,
@@ -96,23 +100,24 @@ impl Nodes {
                 client.tls_backend_preconfigured(config.clone()).resolve(name, address),
                 format!("https://{name}:{}", address.port()),
             ),
-            // The image has no certificates of a system, which the library would want to load.
+            // Stop reqwest from loading system CA certificates, since the container image has none.
             None => (client.tls_certs_only([]), format!("http://{address}")),
         };
-        let answer = client.build().and_then(|client| request(&client, &url).send()).map_err(|error| {
+        let response = client.build().and_then(|client| request(&client, &url).send()).map_err(|error| {
             let causes = std::iter::successors(Some(&error as &dyn Error), |cause| (*cause).source());
             Failure { reason: causes.last().map(ToString::to_string).unwrap_or_default(), may_pass: true }
         })?;
-        let status = answer.status();
+        let status = response.status();
         if status.is_success() {
-            return Ok(answer);
+            return Ok(response);
         }
         let mut text = String::new();
-        // The status is reason enough.
-        let _ = answer.take(MAX_REASON_BYTES).read_to_string(&mut text);
+        // If the body cannot be read, the status alone is enough for the error.
+        let _ = response.take(MAX_REASON_BYTES).read_to_string(&mut text);
         let reason = match status {
             StatusCode::NOT_FOUND => {
-                "this is no admin or control port, or the node's version makes no backups".to_owned()
+                "this is not an admin or control port, or the node's version does not support backups"
+                    .to_owned()
             }
             _ => format!("{} ({status})", text.trim()),
         };
@@ -120,9 +125,9 @@ impl Nodes {
     }
 }
 
-/// The ID of the data in a node's answer.
-pub(super) fn data_id(answer: &Response) -> Option<&str> {
-    answer.headers().get(DATA_ID_HEADER)?.to_str().ok()
+/// Returns the value of the response header that identifies the room's data, if present.
+pub(super) fn data_id(response: &Response) -> Option<&str> {
+    response.headers().get(DATA_ID_HEADER)?.to_str().ok()
 }
 
 fn tls(folder: &Path) -> Result<ClientConfig, BackupError> {
@@ -139,7 +144,7 @@ fn tls(folder: &Path) -> Result<ClientConfig, BackupError> {
     Trust::Only(&trusted)
         .client_config()
         .with_client_auth_cert(certificates("tls.crt")?, key)
-        // rustls reports a certificate that it cannot parse as a wrong key.
+        // rustls reports an unparsable certificate as a key error, so mention both files.
         .map_err(|error| {
             BackupError(format!("tls.crt and tls.key in {} cannot be used: {error}", folder.display()))
         })

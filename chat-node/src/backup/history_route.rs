@@ -1,4 +1,4 @@
-//! `/v1/history/`: takes the history that `chat-node restore-history` sends.
+//! The `/v1/history/` endpoint, which imports the message history uploaded by `chat-node restore-history`.
 
 use std::time::Duration;
 
@@ -19,11 +19,12 @@ use crate::{
     listeners::http::{self, Body},
 };
 
-/// A chunk has about 4 MiB, and the catalog of a terabyte less than this.
+/// Maximum size of a request body. A history chunk is about 4 MiB, and the catalog for a terabyte of history
+/// also fits.
 const MAX_BODY_BYTES: usize = 64 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Each request has its body in memory.
+/// Allows only one import request at a time, because each request buffers its body in memory.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
 pub(crate) async fn answer(
@@ -45,7 +46,7 @@ pub(crate) async fn answer(
         (_, None) => return http::method_not_allowed("POST"),
         (_, Some(_)) => return http::method_not_allowed("PUT"),
     }
-    let taking = async {
+    let importing = async {
         let failed = |reason: &dyn ToString| AdminError::Failed(reason.to_string());
         let refused = |reason: &str| AdminError::Refused(reason.to_owned());
         let _permit = ONE_AT_A_TIME.acquire().await;
@@ -57,16 +58,16 @@ pub(crate) async fn answer(
         if shared_state.phase() != Phase::Serving {
             return Err(failed(&"it is starting or stopping"));
         }
-        let own = shared_state.state_summary().data_id.map(|id| id.to_string()).unwrap_or_default();
-        if head.headers.get(DATA_ID_HEADER).is_some_and(|sent| *sent != own) {
+        let own_data_id = shared_state.state_summary().data_id.map(|id| id.to_string()).unwrap_or_default();
+        if head.headers.get(DATA_ID_HEADER).is_some_and(|sent| *sent != own_data_id) {
             return Err(refused(
-                "the backup is of another room: name the one from which this room was restored",
+                "the backup is of another room: specify the backup from which this room was restored",
             ));
         }
-        let taken = task::spawn_blocking(move || take(&node, shard, chunk.as_deref(), body.into())).await;
-        taken.map_err(|error| failed(&error))?
+        let imported = task::spawn_blocking(move || take(&node, shard, chunk.as_deref(), body.into())).await;
+        imported.map_err(|error| failed(&error))?
     };
-    taking.await.unwrap_or_else(|error| control_api::outcome(Err(error)))
+    importing.await.unwrap_or_else(|error| control_api::outcome(Err(error)))
 }
 
 fn take(

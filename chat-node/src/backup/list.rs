@@ -1,4 +1,4 @@
-//! `chat-node backups`: lists the backups in a folder.
+//! The `chat-node backups` command, which lists the backups in a directory or in S3.
 
 use chat_backup::folder;
 use clap::{Args, ValueEnum};
@@ -8,23 +8,23 @@ use super::BackupError;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A folder, or one backup in it: a path, or s3://BUCKET/… as for `chat-node backup`.
+    /// Directory of backups, or a single backup: a path, or s3://BUCKET/… as for `chat-node backup`.
     #[arg(long, value_name = "LOCATION")]
     from: String,
-    /// Format of the list, whose oldest backup comes first.
+    /// Output format. Backups are listed oldest first.
     #[arg(long, short, value_enum, ignore_case = true, default_value_t = Output::Text)]
     output: Output,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Output {
-    /// A table.
+    /// A human-readable table.
     Text,
     /// One line of JSON.
     Json,
 }
 
-/// Returns what to tell the user.
+/// Lists the backups and returns the output to print.
 pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
     let backups = folder::list(&arguments.from)?;
     Ok(match arguments.output {

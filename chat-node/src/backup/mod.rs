@@ -1,7 +1,11 @@
-//! Backup and restore. A running node sends its state ([`route`]); the command `backup` fetches that ([`fetch`]) and
-//! stores it ([`take`]); the command `backups` shows what is stored ([`list`]); the command [`restore`] writes a backup
-//! into an empty log before any node starts. History that is too large for that log follows when the nodes run:
-//! [`restore_history`] sends it to their [`history_route`].
+//! Backup and restore.
+//!
+//! - A running node serves its state over HTTP ([`route`]).
+//! - The `backup` command downloads the state ([`node_client`]) and stores it ([`create`]).
+//! - The `backups` command lists the stored backups ([`list`]).
+//! - The `restore` command writes a backup into an empty log before any node starts ([`restore`]).
+//! - Message history that is too large for that log is restored once the nodes are running.
+//!   [`restore_history`] uploads it to their [`history_route`].
 
 use std::{fs, path::Path};
 
@@ -16,7 +20,7 @@ pub(crate) mod restore_history;
 pub(crate) mod route;
 pub(crate) mod take;
 
-/// The text names the cause, and what helps.
+/// An error from a backup or restore command. The message describes the cause and how to fix it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct BackupError(String);
@@ -27,10 +31,11 @@ impl From<FolderError> for BackupError {
     }
 }
 
-/// Why an attempt to take or send a backup has failed.
+/// An error from one attempt to create a backup or to upload its history.
 struct Failure {
     reason: String,
-    /// Nodes may be starting or electing a leader, and S3 may be restarting.
+    /// Whether a retry may succeed, for example because nodes are still starting or electing a leader, or S3
+    /// is restarting.
     may_pass: bool,
 }
 
@@ -41,7 +46,7 @@ impl From<FolderError> for Failure {
 }
 
 fn other_line(other: &ListedBackup) -> String {
-    format!("\nthe folder also has backups of another room or history, the newest is {other}")
+    format!("\nthis location also has backups of another room or history; the latest is {other}")
 }
 
 fn write_report(file: Option<&Path>, report: &Report) -> Result<(), BackupError> {

@@ -1,4 +1,5 @@
-//! `chat-node restore`: writes a backup into the empty log that a node's configuration names.
+//! The `chat-node restore` command, which writes a backup into the empty log that a node is configured to
+//! use.
 
 use std::{io, path::PathBuf, sync::Arc, thread, time::Duration};
 
@@ -38,35 +39,36 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// A backup, or a folder for its newest one: a path, or s3://BUCKET/… as for `chat-node backup`.
+    /// Backup to restore, or a directory whose latest backup is restored: a path, or s3://BUCKET/… as for
+    /// `chat-node backup`.
     #[arg(long, value_name = "BACKUP")]
     from: String,
-    /// Succeed without a change if the room has data.
+    /// Restore only if the room is empty. If it already has data, succeed without changing anything.
     #[arg(long)]
     if_empty: bool,
-    /// Succeed without a change if the folder is empty or does not exist, so that the room starts empty.
+    /// If the backup directory is empty or missing, succeed without restoring, so that the room starts empty.
     #[arg(long)]
     optional: bool,
-    /// Leave out the history, which `chat-node restore-history` then sends to the running nodes. For a room with
-    /// log.raft.splitHistory that is larger than one disk.
+    /// Skip the message history, and upload it later with `chat-node restore-history`. Use this for a room
+    /// with log.raft.splitHistory that does not fit on one disk.
     #[arg(long)]
     without_history: bool,
-    /// File with private keys of age, as `age-keygen` writes it. It is read if the backup is encrypted.
+    /// File with age private keys, as written by `age-keygen`. Only read if the backup is encrypted.
     #[arg(long, value_name = "FILE", visible_alias = "identity")]
     private_key_file: Option<PathBuf>,
-    /// How long to retry while the store cannot be reached.
+    /// How long to retry while the store is unreachable.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     wait: Span,
-    /// File for the result, as JSON.
+    /// Write the result to this file as JSON.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
 }
 
-/// Returns what to tell the user.
+/// Restores the backup and returns the message to print.
 pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, BackupError> {
     if arguments.without_history && !matches!(&config.log, LogConfig::Raft(raft) if raft.split_history) {
         return Err(BackupError(
-            "--without-history needs log.raft.splitHistory: true in the file of --config".to_owned(),
+            "--without-history requires log.raft.splitHistory: true in the --config file".to_owned(),
         ));
     }
     let restored = match &config.log {
@@ -92,7 +94,7 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
             if arguments.without_history {
                 let from = source.location();
                 text += &format!(
-                    "\nonce all nodes serve, run: chat-node restore-history --from {from} HOST:PORT..."
+                    "\nonce all nodes are ready, run: chat-node restore-history --from {from} HOST:PORT..."
                 );
             }
             text.extend(source.alternatives.iter().map(other_line));
@@ -104,8 +106,8 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
         }
         Outcome::HasData => {
             return Err(BackupError(format!(
-                "{log} has data, and nothing was changed. Restore into an empty data directory, or under a new name \
-                 of the room in the store"
+                "{log} has data, and nothing was changed. Restore into an empty data directory, or use a new room \
+                 name in the store"
             )));
         }
     };
@@ -119,25 +121,28 @@ enum Outcome {
     HasData,
 }
 
-/// A backup that was read and verified.
+/// A backup that has been read and verified, and is ready to be restored.
 struct Backup {
     source: Source,
     manifest: Manifest,
-    /// The first snapshots of the new log, the directory's first.
+    /// The initial snapshot of each shard in the new log, starting with the directory shard.
     snapshots: Vec<NewSnapshot>,
 }
 
 impl Backup {
-    /// `present` are the snapshots that an interrupted restore has written. Returns `None` if the room may start empty.
+    /// Reads and verifies the backup. Returns `None` if there is no backup and the room may start empty.
+    ///
+    /// `existing` contains the snapshots left by an interrupted restore.
     fn read(
         arguments: &Arguments,
         content: Content,
         shards: u16,
-        present: &Snapshots,
+        existing: &Snapshots,
     ) -> Result<Option<Self>, BackupError> {
         let source = match Source::find(&arguments.from)? {
             Some(source) => source,
-            // The remains of an interrupted restore show that there was a backup.
+            // Leftovers of an interrupted restore prove that a backup existed, so the room must not start
+            // empty.
             None if arguments.optional && content == Content::Nothing => return Ok(None),
             None => return Err(BackupError(format!("there is no backup in {}", arguments.from))),
         };
@@ -156,7 +161,7 @@ impl Backup {
                                 lineage: channels.lineage(),
                             });
                         }
-                        snapshots.push(first_snapshot(shard, present, now_ms));
+                        snapshots.push(first_snapshot(shard, existing, now_ms));
                     },
                     |_, _| Ok(()),
                 )
@@ -170,12 +175,13 @@ impl Backup {
                 count = manifest.shards
             )));
         }
-        let is_same =
-            |new: &NewSnapshot| present.of.get(&new.meta.shard).is_none_or(|(old, _)| old.state == new.state);
-        if !snapshots.iter().all(is_same) {
+        let matches_existing = |new: &NewSnapshot| {
+            existing.of.get(&new.meta.shard).is_none_or(|(old, _)| old.state == new.state)
+        };
+        if !snapshots.iter().all(matches_existing) {
             return Err(BackupError(format!(
-                "the store has another backup than {}, or a part of one. Restore that one, or \
-                 create the room again{}",
+                "the store contains all or part of another backup than {}. Restore that other backup, or \
+                 recreate the room{}",
                 source.location(),
                 source.others()
             )));
@@ -183,7 +189,10 @@ impl Backup {
         Ok(Some(Self { source, manifest, snapshots }))
     }
 
-    /// Reads the backup a second time, for its history: nothing is written before all of it was verified.
+    /// Passes the snapshots and the message history to `write`, which stores them in the new log.
+    ///
+    /// The history is streamed by reading the backup a second time, so that nothing is written until the
+    /// whole backup is verified.
     fn write(
         &self,
         arguments: &Arguments,
@@ -206,11 +215,11 @@ impl Backup {
             let read = input.map(|input| {
                 archive::read(encryption::decrypt(input, arguments.private_key_file.as_deref())?, drop, send)
             });
-            let has_writer_ended = sender.is_closed();
+            let has_writer_stopped = sender.is_closed();
             drop(sender);
             let written = writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             match read {
-                Some(Err(error)) if !has_writer_ended => {
+                Some(Err(error)) if !has_writer_stopped => {
                     Err(BackupError(format!("{} {error}", self.source.location())))
                 }
                 _ => written.map_err(failed),
@@ -219,39 +228,41 @@ impl Backup {
     }
 }
 
-/// The shard's snapshot in the new log. It begins a lineage: the room's later events are lost, and their numbers are
-/// used again.
+/// Builds a shard's initial snapshot for the restored log.
+///
+/// The snapshot starts a new lineage (a new branch of the log's history), because events after the backup are
+/// lost and their positions will be reused.
 fn first_snapshot(shard: Shard, present: &Snapshots, now_ms: u64) -> NewSnapshot {
-    // As an earlier attempt has chosen it, so that the same backup gives the same bytes.
-    let next = |shard: ShardId, last: Lineage| {
+    // Reuse the lineage that an earlier attempt chose, so that the same backup produces the same bytes.
+    let next_lineage = |shard: ShardId, last: Lineage| {
         let chosen = present.of.get(&shard).map(|(snapshot, _)| snapshot.meta.lineage);
         chosen.filter(|chosen| *chosen > last).unwrap_or(last.next(now_ms))
     };
     match shard {
         Shard::Directory(mut directory) => {
-            directory.move_to_new_log(RESTORED_INDEX, next(ShardId::DIRECTORY, directory.lineage()));
+            directory.move_to_new_log(RESTORED_INDEX, next_lineage(ShardId::DIRECTORY, directory.lineage()));
             PendingSnapshot::of_directory(&directory).restored(None)
         }
         Shard::Channels(mut channels, catalog) => {
-            channels.move_to_new_log(RESTORED_INDEX, next(channels.shard(), channels.lineage()));
+            channels.move_to_new_log(RESTORED_INDEX, next_lineage(channels.shard(), channels.lineage()));
             PendingSnapshot::of_channels(&channels).restored(catalog)
         }
     }
 }
 
 fn into_disk(arguments: &Arguments, config: &NodeConfig, shards: u16) -> Result<Outcome, BackupError> {
-    let place = config.data.display();
+    let path = config.data.display();
     let disk = FileDisk::open(&config.data);
     let disk: Arc<dyn Disk> =
-        Arc::new(disk.map_err(|error| BackupError(format!("cannot open {place}: {error}")))?);
+        Arc::new(disk.map_err(|error| BackupError(format!("cannot open {path}: {error}")))?);
     let _lock = match disk.lock() {
         Ok(lock) => lock,
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
             return Err(BackupError(format!(
-                "{place} is in use by another process. Restore into an empty data directory"
+                "{path} is in use by another process. Restore into an empty data directory"
             )));
         }
-        Err(error) => return Err(BackupError(format!("cannot lock {place}: {error}"))),
+        Err(error) => return Err(BackupError(format!("cannot lock {path}: {error}"))),
     };
     let content = restore::content_of_disk(&disk).map_err(failed)?;
     if content == Content::Room {
@@ -270,7 +281,7 @@ fn into_store<S: Store + ChunkStore, O: Future<Output = Result<Opened<S>, OpenEr
     arguments: &Arguments,
     open: impl Fn() -> O,
 ) -> Result<Outcome, BackupError> {
-    // A thread keeps the connections alive while the backup is read.
+    // The runtime's worker thread keeps the store connections alive while this thread reads the backup.
     let runtime =
         runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().map_err(failed)?;
     let open = || runtime.block_on(open_within(arguments.wait.as_duration(), &open)).map_err(failed);

@@ -1,5 +1,7 @@
-//! `chat-node restore-history`: sends the history of each shard in a backup to one of the running nodes that are to store
-//! it. The shard's other voters copy it from there.
+//! The `chat-node restore-history` command, which uploads the message history of a backup to a running room.
+//!
+//! Each shard's history is sent to one of the nodes that will store it. The shard's other voters copy it from
+//! that node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,44 +31,46 @@ use super::{BackupError, Failure, fetch::Nodes, take::retry, write_report};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Admin ports of all nodes, or with --certificates their control ports. Each address of a host counts.
+    /// Addresses of all nodes' admin ports, or of their control ports with --certificates. Every IP address
+    /// of a host is tried.
     #[arg(value_name = "HOST:PORT", required = true)]
     nodes: Vec<String>,
-    /// The backup that `chat-node restore --without-history` has restored.
+    /// The backup that was restored with `chat-node restore --without-history`.
     #[arg(long, value_name = "BACKUP")]
     from: String,
-    /// File with private keys of age, as `age-keygen` writes it. It is read if the backup is encrypted.
+    /// File with age private keys, as written by `age-keygen`. Only read if the backup is encrypted.
     #[arg(long, value_name = "FILE", visible_alias = "identity")]
     private_key_file: Option<PathBuf>,
-    /// Folder with this client's tls.crt and tls.key, and the ca.crt of the nodes.
+    /// Directory with the client certificate (tls.crt, tls.key) and the nodes' CA certificate (ca.crt).
     #[arg(long, value_name = "DIR")]
     certificates: Option<PathBuf>,
-    /// Name in the nodes' certificate, if it is not HOST.
+    /// Name to expect in the nodes' certificate, if different from HOST.
     #[arg(long, requires = "certificates")]
     name: Option<String>,
-    /// How long to retry each step while the nodes are not ready for it.
+    /// How long to retry each step while the nodes are not ready.
     #[arg(long, value_name = "DURATION", default_value = "1m")]
     wait: Span,
-    /// File for the result, as JSON.
+    /// Write the result to this file as JSON.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
 }
 
-/// Returns what to tell the user. A second run sends only what is still missing.
+/// Uploads the backup's history and returns the message to print. A repeated run sends only what is still
+/// missing.
 pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
     let nodes =
         Nodes::new(&arguments.nodes.join(","), arguments.certificates.as_deref(), arguments.name.as_deref())?;
     let source = Source::find(&arguments.from)?;
     let source = source.ok_or_else(|| BackupError(format!("there is no backup in {}", arguments.from)))?;
     let mut upload =
-        Upload { arguments, nodes, data_id: None, catalogs: BTreeMap::new(), takers: BTreeMap::new() };
-    // A catalog follows its chunks in the archive, and a node needs it before them.
+        Upload { arguments, nodes, data_id: None, catalogs: BTreeMap::new(), targets: BTreeMap::new() };
+    // Read the archive twice: each catalog is stored after its chunks, but a node needs the catalog first.
     read(arguments, &source, |shard| upload.note(shard), |_, _| Ok(()))?;
     read(arguments, &source, drop, |shard, chunk| upload.send(shard, &chunk))?;
     upload.wait_until_stored()?;
     let report = Report::Restored { name: source.file().to_owned(), others: Vec::new() };
     write_report(arguments.report.as_deref(), &report)?;
-    Ok(format!("the room has the history of {}", source.location()))
+    Ok(format!("restored the history of {}", source.location()))
 }
 
 fn read(
@@ -85,14 +89,20 @@ fn read(
         .map_err(|error| failure.unwrap_or_else(|| BackupError(format!("{} {error}", source.location()))))
 }
 
+/// The node that imports a shard's history, and the chunks that it still needs.
+struct UploadTarget {
+    node: SocketAddr,
+    missing_chunks: BTreeSet<String>,
+}
+
 struct Upload<'a> {
     arguments: &'a Arguments,
     nodes: Nodes,
     data_id: Option<String>,
-    /// Of the shards that have history, encoded.
+    /// The encoded catalog (list of history segments) of each shard that has history.
     catalogs: BTreeMap<ShardId, Vec<u8>>,
-    /// The node that takes a shard, and the names of the chunks that it lacks.
-    takers: BTreeMap<ShardId, (SocketAddr, BTreeSet<String>)>,
+    /// The destination node and remaining chunks of each shard whose upload has started.
+    targets: BTreeMap<ShardId, UploadTarget>,
 }
 
 impl Upload<'_> {
@@ -100,7 +110,8 @@ impl Upload<'_> {
         match shard {
             Shard::Directory(directory) => self.data_id = directory.data_id().map(|id| id.to_string()),
             Shard::Channels(channels, Some(mut catalog)) if catalog.segment_count() > 0 => {
-                (catalog.lineage, catalog.through) = (channels.lineage(), channels.position());
+                catalog.lineage = channels.lineage();
+                catalog.through = channels.position();
                 self.catalogs.insert(channels.shard(), catalog.encode().bytes);
             }
             Shard::Channels(..) => {}
@@ -119,32 +130,33 @@ impl Upload<'_> {
         retry(self.arguments.wait.as_duration(), attempt)
     }
 
-    fn find_taker(&self, shard: ShardId) -> Result<(SocketAddr, BTreeSet<String>), Failure> {
-        let (node, answer) =
-            self.nodes.first_that(&format!("takes the history of shard {shard}"), self.offer(shard))?;
-        if answer.status() == StatusCode::OK {
-            return Ok((node, BTreeSet::new()));
+    fn find_target(&self, shard: ShardId) -> Result<UploadTarget, Failure> {
+        let (node, response) =
+            self.nodes.first_that(&format!("accepted the history of shard {shard}"), self.offer(shard))?;
+        if response.status() == StatusCode::OK {
+            return Ok(UploadTarget { node, missing_chunks: BTreeSet::new() });
         }
-        let names = answer.text().map_err(|error| Failure { reason: error.to_string(), may_pass: true })?;
-        Ok((node, names.lines().map(str::to_owned).collect()))
+        let names = response.text().map_err(|error| Failure { reason: error.to_string(), may_pass: true })?;
+        Ok(UploadTarget { node, missing_chunks: names.lines().map(str::to_owned).collect() })
     }
 
     fn send(&mut self, shard: ShardId, chunk: &NewChunk) -> Result<(), BackupError> {
-        if self.catalogs.contains_key(&shard) && !self.takers.contains_key(&shard) {
-            self.takers.insert(shard, self.retry(|| self.find_taker(shard))?);
+        if self.catalogs.contains_key(&shard) && !self.targets.contains_key(&shard) {
+            self.targets.insert(shard, self.retry(|| self.find_target(shard))?);
         }
         let name = chunk.reference().name();
-        let Some((node, missing)) = self.takers.get_mut(&shard) else { return Ok(()) };
-        if !missing.remove(&name) {
+        let Some(UploadTarget { node, missing_chunks }) = self.targets.get_mut(&shard) else { return Ok(()) };
+        if !missing_chunks.remove(&name) {
             return Ok(());
         }
-        let (node, is_last) = (*node, missing.is_empty());
+        let (node, is_last) = (*node, missing_chunks.is_empty());
         let put = |client: &Client, origin: &str| {
             client.put(format!("{origin}{HISTORY}{shard}/{name}")).body(chunk.bytes.clone())
         };
         self.retry(|| self.nodes.ask(node, put)).map_err(|error| interrupted(shard, node, &error))?;
         if is_last {
-            // The node finds its import complete, and the other voters can copy it while the next shard is sent.
+            // Send the catalog again so that the node completes its import. The other voters can then copy
+            // this shard while the next shard is uploaded.
             self.retry(|| self.nodes.ask(node, self.offer(shard)))
                 .map_err(|error| interrupted(shard, node, &error))?;
         }
@@ -152,11 +164,11 @@ impl Upload<'_> {
     }
 
     fn wait_until_stored(&self) -> Result<(), BackupError> {
-        self.takers.iter().try_for_each(|(&shard, &(node, _))| {
+        self.targets.iter().try_for_each(|(&shard, &UploadTarget { node, .. })| {
             let is_stored = || match self.nodes.ask(node, self.offer(shard))?.status() {
                 StatusCode::OK => Ok(()),
                 _ => Err(Failure {
-                    reason: format!("shard {shard} waits for its next snapshot"),
+                    reason: format!("shard {shard} is waiting for its next snapshot"),
                     may_pass: true,
                 }),
             };

@@ -1,5 +1,7 @@
-//! `GET /v1/backup`: sends the state of the first worker. Taking it is cheap, since it shares what does not change;
-//! another thread encodes it, as fast as the client reads.
+//! The `GET /v1/backup` endpoint, which streams a snapshot of the first worker's state.
+//!
+//! Taking the snapshot is cheap, because it shares unchanged data with the worker. A separate thread encodes
+//! the snapshot at the pace at which the client reads.
 
 use std::{
     convert::Infallible,
@@ -34,13 +36,14 @@ use crate::{
 
 const PIECE_BYTES: usize = 64 << 10;
 const QUEUED_PIECES: usize = 4;
-/// A client that reads nothing for this long loses its backup, which keeps old messages in memory.
+/// Time after which a backup is aborted if the client stops reading. A backup in progress keeps old messages
+/// in memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Each backup takes the memory of an encoded shard.
+/// Allows only one backup at a time, because each backup holds an encoded shard in memory.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
 pub(crate) async fn answer(method: &Method, routes: Routes, shared_state: &SharedState) -> Response<Body> {
@@ -59,10 +62,7 @@ pub(crate) async fn answer(method: &Method, routes: Routes, shared_state: &Share
     if let Some((_, missing)) =
         node.map(|node| node.lacking_history()).filter(|(_, missing)| !missing.is_empty())
     {
-        return unavailable(&format!(
-            "no node that answers has the older history of {}",
-            name_shards(&missing)
-        ));
+        return unavailable(&format!("no reachable node has the older history of {}", name_shards(&missing)));
     }
     let Ok(permit) = ONE_AT_A_TIME.try_acquire() else { return unavailable("it is sending another backup") };
     let Some(room) = shared_state.worker_pool.snapshot().await else { return unavailable("it is stopping") };
@@ -79,12 +79,12 @@ pub(crate) async fn answer(method: &Method, routes: Routes, shared_state: &Share
     let encoding = std::thread::Builder::new().name("backup".to_owned()).spawn(move || {
         match archive::write(out, &manifest, &room, (&segments, chat_history::Options::default())) {
             Ok(()) => tracing::info!("sent a backup"),
-            Err(error) => tracing::warn!(%error, "a backup was not sent to its end"),
+            Err(error) => tracing::warn!(%error, "failed to send a complete backup"),
         }
         drop(permit);
     });
     if let Err(error) = encoding {
-        return unavailable(&format!("the system cannot provide a thread: {error}"));
+        return unavailable(&format!("cannot spawn a thread: {error}"));
     }
     let frames = futures::stream::poll_fn(move |context| {
         pieces.poll_recv(context).map(|piece| piece.map(|piece| Ok::<_, Infallible>(Frame::data(piece))))
@@ -98,19 +98,22 @@ pub(crate) async fn answer(method: &Method, routes: Routes, shared_state: &Share
     response
 }
 
-/// The answer at a port that must neither send nor take a backup.
+/// Returns a 403 response if this port is not allowed to serve or import backups, and `None` if it is
+/// allowed.
 pub(super) fn wrong_port(routes: Routes, config: &NodeConfig) -> Option<Response<Body>> {
     (routes != Routes::Control && !config.listeners.backups_on_admin).then(|| {
         http::text(
             StatusCode::FORBIDDEN,
-            "A backup has all messages, so it is served at the port of listeners.control, to clients with a certificate. \
+            "A backup contains all messages, so it is only served at the port of listeners.control, to clients with a certificate. \
              If only administrators can reach this port, set listeners.backupsOnAdmin: true.\n",
         )
     })
 }
 
-/// Waits until the first worker has what the room has acknowledged, as far as this node can find out. A room that is
-/// full is up to date, and needs a backup most.
+/// Waits until the first worker has applied all acknowledged entries, as far as this node can determine.
+///
+/// A room that is read-only because its storage is full is not an error. It is up to date, and needs a backup
+/// most.
 async fn catch_up(shared_state: &SharedState) -> Result<(), String> {
     if shared_state.phase() != Phase::Serving {
         return Err(shared_state.readiness_failure().unwrap_or_default());
@@ -120,7 +123,7 @@ async fn catch_up(shared_state: &SharedState) -> Result<(), String> {
         return Err(reason.to_string());
     }
     let ends = match &shared_state.cluster {
-        // Only the leaders know how far the room has got while this member was slow or cut off.
+        // Only the Raft leaders know how far the log advanced while this member was slow or partitioned.
         Some(cluster) => cluster.catch_up().await?,
         None => shared_state.log.ends().await,
     };
@@ -145,9 +148,9 @@ impl Write for Pieces {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let piece = Bytes::copy_from_slice(&bytes[..bytes.len().min(PIECE_BYTES)]);
         let length = piece.len();
-        // The runtime is kept by the main thread, which may be ending.
+        // The runtime belongs to the main thread, which may be shutting down.
         let sent = self.runtime.block_on(self.sender.send_timeout(piece, STALL_TIMEOUT));
-        sent.map(|()| length).map_err(|_| io::Error::other("the client has left, or reads nothing"))
+        sent.map(|()| length).map_err(|_| io::Error::other("the client disconnected or stopped reading"))
     }
 
     fn flush(&mut self) -> io::Result<()> {

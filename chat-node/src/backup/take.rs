@@ -1,4 +1,5 @@
-//! `chat-node backup`: fetches the state of a running room, verifies and stores it, and deletes expired backups.
+//! The `chat-node backup` command, which downloads, verifies and stores the state of a running room, and
+//! deletes expired backups.
 
 use std::{
     io::{self, Read, Write},
@@ -32,43 +33,47 @@ const KEEPS_VERSIONS: &str = "the bucket has versioning, so deleting a backup on
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Admin port of a node, or with --certificates its control port. Each address of the host is tried.
+    /// Address of a node's admin port, or of its control port with --certificates. Every IP address of the
+    /// host is tried.
     #[arg(value_name = "HOST:PORT")]
     node: String,
-    /// A path, or s3://BUCKET/FOLDER with the variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION,
-    /// AWS_ENDPOINT_URL and AWS_CA_BUNDLE.
+    /// Where to store the backup: a path, or s3://BUCKET/FOLDER. S3 is configured by the environment
+    /// variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE.
     #[arg(long, value_name = "FOLDER")]
     to: String,
     /// Number of backups to keep; older ones are deleted [default: delete none].
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
-    /// Delete backups that are older, such as 30d. With --keep, a backup stays if either flag keeps it.
+    /// Delete backups older than this, such as 30d. With --keep, a backup is retained if either flag retains
+    /// it.
     #[arg(long, value_name = "DURATION")]
     keep_for: Option<Span>,
-    /// Part of the backup's name. Only backups with the same label, and of the same data, are deleted.
+    /// Label to include in the backup's name. Retention only deletes backups with the same label and the same
+    /// data ID.
     #[arg(long)]
     label: Option<Label>,
-    /// Encrypt the backup to this public key of age (age1…). May be repeated: each private key opens the backup.
+    /// Encrypt the backup to this age public key (age1…). May be repeated; any one of the private keys can
+    /// decrypt the backup.
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     recipient: Vec<String>,
-    /// Encrypt the backup to the public keys in this file, one on each line. May be repeated.
+    /// Encrypt the backup to the age public keys in this file, one per line. May be repeated.
     #[arg(long, value_name = "FILE")]
     recipients_file: Vec<PathBuf>,
-    /// Folder with this client's tls.crt and tls.key, and the ca.crt of the nodes.
+    /// Directory with the client certificate (tls.crt, tls.key) and the nodes' CA certificate (ca.crt).
     #[arg(long, value_name = "DIR")]
     certificates: Option<PathBuf>,
-    /// Name in the nodes' certificate, if it is not HOST.
+    /// Name to expect in the nodes' certificate, if different from HOST.
     #[arg(long, requires = "certificates")]
     name: Option<String>,
     /// How long to retry while no node is ready, or S3 is unavailable.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     wait: Span,
-    /// File for the result, as JSON.
+    /// Write the result to this file as JSON.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
 }
 
-/// Returns what to tell the user.
+/// Creates a backup, deletes expired backups, and returns the message to print.
 pub(crate) fn run(arguments: Arguments) -> Result<String, BackupError> {
     let Arguments {
         node,
@@ -94,16 +99,17 @@ pub(crate) fn run(arguments: Arguments) -> Result<String, BackupError> {
         |newest: &Name| retention.map_or(Ok(()), |retention| delete_expired(&*folder, retention, newest));
 
     let (name, bytes) = retry(wait.as_duration(), || {
-        let answer = nodes.request()?;
+        let response = nodes.request()?;
         let name = Name { is_encrypted: recipients.is_some(), ..Name::new(Timestamp::now(), label.clone()) }
-            .of_data(fetch::data_id(&answer));
-        // Before as well, so that keeping fewer backups helps on a full volume. An error comes again below.
+            .of_data(fetch::data_id(&response));
+        // Also delete before storing, so that a lower retention frees space on a full volume. Errors are
+        // reported by the second call below.
         let _ = delete_expired(&name);
-        store(answer, &*folder, &name, recipients.as_ref()).map(|bytes| (name, bytes))
+        store(response, &*folder, &name, recipients.as_ref()).map(|bytes| (name, bytes))
     })?;
     let not_deleted = delete_expired(&name).err().map(|error| error.to_string());
     let not_deleted = not_deleted.or_else(|| folder.keeps_deleted_files().then(|| KEEPS_VERSIONS.to_owned()));
-    // Credentials that may only write are enough for a backup.
+    // Ignore listing errors, because write-only credentials are enough to store a backup.
     let others = folder.listing().unwrap_or_default().newest_of_others(&name);
 
     let mut text = format!("stored {} ({bytes} bytes)", folder.location(&name.to_string()));
@@ -120,26 +126,28 @@ pub(crate) fn run(arguments: Arguments) -> Result<String, BackupError> {
     Ok(text)
 }
 
-/// Repeats an attempt whose failure may pass, for `wait` after the first such failure.
+/// Runs `attempt`, retrying transient errors with exponential backoff for up to `wait` after the first
+/// failure.
 pub(super) fn retry<T>(wait: Duration, attempt: impl Fn() -> Result<T, Failure>) -> Result<T, BackupError> {
-    let (mut failing_since, mut pause) = (None, FIRST_PAUSE);
+    let (mut failing_since, mut backoff) = (None, FIRST_PAUSE);
     loop {
         let failure = match attempt() {
             Ok(done) => return Ok(done),
             Err(failure) => failure,
         };
-        let left = wait.saturating_sub(failing_since.get_or_insert_with(Instant::now).elapsed());
-        if !failure.may_pass || left.is_zero() {
+        let remaining = wait.saturating_sub(failing_since.get_or_insert_with(Instant::now).elapsed());
+        if !failure.may_pass || remaining.is_zero() {
             return Err(BackupError(failure.reason));
         }
-        std::thread::sleep(pause.min(left));
-        pause = LONGEST_PAUSE.min(pause * 2);
+        std::thread::sleep(backoff.min(remaining));
+        backoff = LONGEST_PAUSE.min(backoff * 2);
     }
 }
 
-/// Stores the backup only if all of it can be decoded. Returns its size.
+/// Verifies, compresses and stores a backup, and returns its size in bytes. Nothing is stored unless the
+/// whole backup can be decoded.
 fn store(
-    answer: impl Read,
+    response: impl Read,
     folder: &dyn Folder,
     name: &Name,
     recipients: Option<&Recipients>,
@@ -148,30 +156,31 @@ fn store(
     if let Some(recipients) = recipients {
         file = recipients.encrypt(file)?;
     }
-    // Most of a large backup is compressed already.
-    let mut copy =
-        Copied { input: answer, out: GzEncoder::new(file, Compression::fast()), write_error: None };
-    let read = archive::read(&mut copy, drop, |_, _| Ok(()));
-    if let Some(error) = copy.write_error {
+    // Use fast compression, because most of a large backup is already compressed.
+    let mut tee =
+        Copied { input: response, out: GzEncoder::new(file, Compression::fast()), write_error: None };
+    let read = archive::read(&mut tee, drop, |_, _| Ok(()));
+    if let Some(error) = tee.write_error {
         return Err(FolderError::from(error).into());
     }
     read.map_err(|error| Failure {
-        reason: format!("the node's answer {error}. Nothing was stored"),
-        // The node may have stopped meanwhile.
+        reason: format!("the node's response {error}. Nothing was stored"),
+        // The node may have stopped during the transfer.
         may_pass: matches!(error, ReadError::Io(_) | ReadError::Damaged(_)),
     })?;
-    Ok(copy.out.finish().map_err(FolderError::from)?.finish()?)
+    Ok(tee.out.finish().map_err(FolderError::from)?.finish()?)
 }
 
 fn delete_expired(folder: &dyn Folder, retention: Retention, newest: &Name) -> Result<(), FolderError> {
     retention.expired(folder.backups()?, newest).iter().try_for_each(|name| folder.delete(&name.to_string()))
 }
 
-/// Writes everything that is read.
+/// A reader that copies everything it reads from `input` to `out`.
 struct Copied<R, W> {
     input: R,
     out: W,
-    /// The reader would take it for a fault of its input.
+    /// The error from writing to `out`, if any. It is stored separately so that it is not mistaken for a read
+    /// error.
     write_error: Option<io::Error>,
 }
 

@@ -1,4 +1,4 @@
-//! The claims about a person, in the forms in which providers write them.
+//! Reads a user's OIDC claims, accepting the different formats that providers use.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use chat_state::command::Fact;
 use contract::sign_in_rules::{VERIFICATION_CLAIMS, domain_of};
 use serde_json::{Map, Value};
 
-/// The claims of a verified token, and those that the UserInfo endpoint has added.
+/// The claims of a verified ID token, merged with any claims from the UserInfo endpoint.
 pub(super) struct Claims {
     pub(super) subject: String,
     pub(super) all: Map<String, Value>,
@@ -22,7 +22,7 @@ impl Claims {
         self.get(name)?.as_str().filter(|text| !text.is_empty())
     }
 
-    /// The value of a claim as text, or each of them if it is a list.
+    /// Returns the values of a claim as strings: one for a scalar, or one per element for an array.
     fn values(&self, name: &str) -> impl Iterator<Item = String> {
         let values = match self.get(name) {
             Some(Value::Array(values)) => &values[..],
@@ -35,21 +35,23 @@ impl Claims {
         })
     }
 
-    /// Whether the provider says that the address is verified; none if it says nothing.
+    /// Returns whether the provider has verified the user's email address, or `None` if no claim says so
+    /// either way.
     pub(super) fn is_email_verified(&self) -> Option<bool> {
-        let said = VERIFICATION_CLAIMS.iter().find_map(|name| self.values(name).next())?;
-        Some(said.eq_ignore_ascii_case("true") || said == "1")
+        let value = VERIFICATION_CLAIMS.iter().find_map(|name| self.values(name).next())?;
+        Some(value.eq_ignore_ascii_case("true") || value == "1")
     }
 
-    /// Adds the claims of a UserInfo response that the token lacks (OpenID Connect Core 1.0, section 5.3.2).
+    /// Merges in the claims of a UserInfo response (OpenID Connect Core 1.0, section 5.3.2). The ID token's
+    /// claims take precedence.
     pub(super) fn add_user_info(&mut self, mut user_info: Map<String, Value>) -> Result<(), String> {
         if user_info.get("sub").and_then(Value::as_str) != Some(&self.subject) {
             return Err("The access token is for somebody else than the ID token".to_owned());
         }
-        // A verification counts only for the address with which it came.
-        let own = self.text("email").map(str::to_owned);
-        if own.as_deref() != user_info.get("email").and_then(Value::as_str) {
-            let without_address = if own.is_some() { &mut user_info } else { &mut self.all };
+        // A verification claim applies only to the email address from the same source.
+        let token_email = self.text("email").map(str::to_owned);
+        if token_email.as_deref() != user_info.get("email").and_then(Value::as_str) {
+            let without_address = if token_email.is_some() { &mut user_info } else { &mut self.all };
             without_address.retain(|name, _| !VERIFICATION_CLAIMS.contains(&name.as_str()));
         }
         user_info.extend(std::mem::take(&mut self.all).into_iter().filter(|(_, value)| !value.is_null()));
@@ -57,15 +59,18 @@ impl Claims {
         Ok(())
     }
 
-    /// The facts about the address, so that a later rule about addresses asks nobody to sign in again, and those of
-    /// the other facts that are `wanted`. `names` are the claims that rules name.
+    /// Returns the facts (hashed claim values) that sign-in rules are matched against.
+    ///
+    /// Facts about the email address are always included, so that adding an email rule later does not force
+    /// users to sign in again. Other facts are included only if they are in `wanted`. `names` lists the
+    /// claims that the rules refer to.
     pub(super) fn facts(&self, names: &BTreeSet<String>, wanted: &BTreeSet<Fact>) -> BTreeSet<Fact> {
         let (mut facts, mut others) = (BTreeSet::new(), Vec::new());
         if let Some((email, domain)) = self.text("email").and_then(|email| Some((email, domain_of(email)?))) {
             facts.extend([Statement::Email(email).fact(), Statement::Domain(domain).fact()]);
             facts.extend((self.is_email_verified() == Some(true)).then(|| Statement::VerifiedEmail.fact()));
-            let above = domain.match_indices('.').map(|(at, _)| format!("*{}", &domain[at..]));
-            others.extend(above.map(|pattern| Statement::Domain(&pattern).fact()));
+            let wildcard_domains = domain.match_indices('.').map(|(at, _)| format!("*{}", &domain[at..]));
+            others.extend(wildcard_domains.map(|pattern| Statement::Domain(&pattern).fact()));
         }
         for name in names {
             others.extend(self.values(name).map(|value| Statement::Claim { name, value: &value }.fact()));
@@ -75,8 +80,10 @@ impl Claims {
     }
 }
 
-/// The claim of this name, or else the nested one to which its dots lead. Names may have dots of their own, as in
-/// `https://example.org/roles` and `resource_access.chat.example.org.roles`.
+/// Looks up a claim by its exact name, and otherwise as a dot-separated path into nested objects.
+///
+/// A path segment may itself contain dots, as in `https://example.org/roles` and
+/// `resource_access.chat.example.org.roles`.
 fn find<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     let nested = |(at, _): (usize, &str)| find(claims.get(&name[..at])?.as_object()?, &name[at + 1..]);
     claims.get(name).filter(|value| !value.is_null()).or_else(|| name.match_indices('.').find_map(nested))
@@ -101,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_domain_is_met_by_its_verified_addresses_alone() {
+    fn a_domain_rule_matches_only_verified_addresses_in_that_domain() {
         let (exact, below) = ("{domains: ['@Kiosk.org ']}", "{domains: ['*.kiosk.org']}");
         for (rule, email, expected) in [
             (exact, "ann@kiosk.org", true),
@@ -137,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_are_found_in_the_forms_of_providers() {
+    fn claim_rules_match_provider_specific_formats() {
         let person = claims(&json!({
             "hd": "example.org",
             "tid": "9188040d-6c67-4c5b-b112-36a304b66dad",
@@ -169,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn user_info_verifies_no_other_address_than_its_own() {
+    fn verification_applies_only_to_the_address_from_the_same_source() {
         let (ours, theirs) = ("ann@example.org", "ann@other.example");
         for (token, user_info, expected) in [
             (json!({}), json!({"sub": "1", "email": ours, "email_verified": true}), true),

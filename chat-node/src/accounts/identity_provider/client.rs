@@ -1,7 +1,8 @@
-//! HTTP requests to the identity provider. They block, and are bounded in time and size.
+//! A blocking HTTP client for the identity provider, with a timeout and a response size limit.
 //!
-//! Each request has a runtime of its own on the caller's thread. reqwest's blocking client would keep a thread
-//! in an idle node, and its drop would wait for a name lookup that has outlived the timeout.
+//! Each request runs on its own Tokio runtime on the caller's thread. reqwest's blocking client is not used
+//! because it keeps a thread alive on an idle node, and dropping it waits for DNS lookups that have outlived
+//! the timeout.
 
 use std::{env, error::Error, fs, iter, time::Duration};
 
@@ -15,12 +16,13 @@ use reqwest::{
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 
-/// Time for one request, with its redirects and the whole answer.
+/// Timeout for one request, including redirects and reading the response body.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum size of an answer.
+/// Maximum size of a response body.
 const MAX_BYTES: usize = 1024 * 1024;
 const MAX_REDIRECTS: usize = 10;
-/// The first of these variables that names an HTTP proxy applies, whatever the scheme of the provider.
+/// Environment variables that configure an HTTP proxy, in order of precedence. The scheme of the provider's
+/// URL does not affect the choice.
 const PROXY_VARIABLES: [&str; 6] =
     ["ALL_PROXY", "all_proxy", "HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"];
 
@@ -32,9 +34,9 @@ pub(super) struct Client {
 }
 
 struct ProxyWithExceptions {
-    /// Knows the names and networks among the exceptions.
+    /// The proxy, configured to bypass the host names and CIDR ranges in `NO_PROXY`.
     proxy: Proxy,
-    /// The value of `NO_PROXY`.
+    /// The value of the `NO_PROXY` environment variable.
     exceptions: String,
 }
 
@@ -68,24 +70,26 @@ impl Client {
         })
     }
 
-    /// Returns the JSON document at `url`.
+    /// Sends a GET request to `url` and deserializes the JSON response.
     pub(super) fn get<T: DeserializeOwned>(&self, url: &str) -> Result<T, String> {
         document(url, &self.send(url, Policy::limited(MAX_REDIRECTS), |client| client.get(url))?)
     }
 
-    /// The same with an access token, which no redirect may take elsewhere.
+    /// Sends a GET request with a bearer token and deserializes the JSON response. Redirects are not
+    /// followed, so that the token cannot leak.
     pub(super) fn get_with_token<T: DeserializeOwned>(&self, url: &str, token: &str) -> Result<T, String> {
         document(url, &self.send(url, Policy::none(), |client| client.get(url).bearer_auth(token))?)
     }
 
-    /// Returns the JSON answer to a form, whatever its status: the answer says what is wrong.
+    /// Posts a URL-encoded form and deserializes the JSON response. The HTTP status is ignored, because the
+    /// body describes any error.
     pub(super) fn post_form<T: DeserializeOwned>(
         &self,
         url: &str,
         form: String,
         authorization: Option<String>,
     ) -> Result<T, String> {
-        // A redirect would take the client's secret elsewhere.
+        // Following a redirect could leak the client secret.
         let (status, body) = self.send(url, Policy::none(), |client| {
             let request =
                 client.post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(form);
@@ -116,19 +120,19 @@ impl Client {
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("{url}: {error}"))?;
-        let answer: Result<_, Box<dyn Error>> = runtime.block_on(async {
+        let result: Result<_, Box<dyn Error>> = runtime.block_on(async {
             let mut response = request(client.build()?).send().await?;
             let mut body = Vec::new();
             while let Some(chunk) = response.chunk().await? {
                 body.extend_from_slice(&chunk);
                 if body.len() > MAX_BYTES {
-                    return Err(format!("the answer has more than {MAX_BYTES} bytes").into());
+                    return Err(format!("the response is larger than {MAX_BYTES} bytes").into());
                 }
             }
             Ok((response.status(), body))
         });
         runtime.shutdown_background();
-        answer.map_err(|error| format!("{url}: {}", explain(&*error)))
+        result.map_err(|error| format!("{url}: {}", explain(&*error)))
     }
 }
 
@@ -139,7 +143,7 @@ fn document<T: DeserializeOwned>(url: &str, (status, body): &(StatusCode, Vec<u8
     serde_json::from_slice(body).map_err(|error| format!("{url}: {error}"))
 }
 
-/// The proxy that the environment names, except for the hosts in `NO_PROXY`.
+/// Returns the HTTP proxy configured by environment variables, if any, with the exceptions from `NO_PROXY`.
 fn proxy(variable: impl Fn(&str) -> Option<String>) -> Option<ProxyWithExceptions> {
     let urls = PROXY_VARIABLES.into_iter().filter_map(&variable);
     let proxy = urls.filter(|url| !url.starts_with("socks")).find_map(|url| Proxy::all(url).ok())?;
@@ -147,7 +151,8 @@ fn proxy(variable: impl Fn(&str) -> Option<String>) -> Option<ProxyWithException
     Some(ProxyWithExceptions { proxy: proxy.no_proxy(NoProxy::from_string(&exceptions)), exceptions })
 }
 
-/// Whether `host` matches an exception that reqwest does not know: `*.example.org`, `10.*` or `10.`.
+/// Returns whether `host` matches a `NO_PROXY` wildcard pattern that reqwest does not support, such as
+/// `*.example.org`, `10.*` or `10.`.
 fn wildcard_matches(pattern: &str, host: &str) -> bool {
     let pattern = pattern.trim().to_ascii_lowercase();
     match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
@@ -157,11 +162,12 @@ fn wildcard_matches(pattern: &str, host: &str) -> bool {
     }
 }
 
-/// The innermost cause, which reqwest's own text leaves out, and what helps.
+/// Returns the root cause of an error, which reqwest's message omits. Adds a hint if the server's CA is not
+/// trusted.
 fn explain(error: &dyn Error) -> String {
     let cause = iter::successors(Some(error), |cause| (*cause).source()).last().unwrap_or(error).to_string();
     if cause.contains("UnknownIssuer") {
-        return format!("{cause}. Name the CA that signed its certificate in accounts.oidc.caFile");
+        return format!("{cause}. Set accounts.oidc.caFile to the CA that signed the provider's certificate");
     }
     cause
 }
@@ -181,7 +187,8 @@ mod tests {
         Client { tls, is_https_only: false, proxy: None, timeout: Duration::from_secs(60) }
     }
 
-    /// Starts a server whose paths name its answers. Any other request comes back as a JSON string.
+    /// Starts a test server and returns its URL. Some paths have canned responses. Other requests are echoed
+    /// as a JSON string.
     fn server() -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -217,7 +224,7 @@ mod tests {
         assert!(get(client(), "/moved").unwrap().starts_with("GET /echo "));
         for (client, path, expected) in [
             (client(), "/loop", "too many redirects"),
-            (client(), "/large", "the answer has more than 1048576 bytes"),
+            (client(), "/large", "the response is larger than 1048576 bytes"),
             (client(), "/refused", "400 Bad Request"),
             (Client { is_https_only: true, ..client() }, "/echo", "URL scheme is not allowed"),
             (Client { timeout: Duration::from_millis(300), ..client() }, "/endless", "operation timed out"),
@@ -226,9 +233,9 @@ mod tests {
         }
     }
 
-    /// The web listener asks from a blocking task of its runtime.
+    /// Calls the client from a blocking task of a Tokio runtime, as the web listener does.
     #[tokio::test]
-    async fn a_form_and_its_secret_go_to_the_named_address_only() {
+    async fn a_form_with_a_secret_is_not_redirected() {
         let url = server();
         let post = move |path| {
             client().post_form::<String>(&format!("{url}{path}"), "code=1".into(), Some("Basic YTpi".into()))
@@ -249,7 +256,7 @@ mod tests {
     fn every_proxy_variable_applies_unless_the_host_is_an_exception() {
         let (provider, proxy_url) = (server(), server());
         for name in PROXY_VARIABLES {
-            // Only a proxy gets the whole URL.
+            // Only a request to a proxy has an absolute URL as its target.
             let proxied = ["", "*.example.org,10.*,10."].map(|exceptions| (exceptions, provider.as_str()));
             let direct = ["a.example, 127.0.0.1", "127.0.0.0/8", "127.*", "127.0.", "*.0.1", "*"];
             for (exceptions, target) in proxied.into_iter().chain(direct.map(|exceptions| (exceptions, ""))) {

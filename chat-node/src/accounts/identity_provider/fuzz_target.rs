@@ -1,4 +1,5 @@
-//! The fuzz target for tokens. It has the key of a provider, so that claims get past the signature.
+//! The fuzz target for ID tokens. It signs tokens with a test key, so that fuzzed claims pass signature
+//! verification.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use chat_protocol::name;
@@ -12,7 +13,10 @@ use super::{
 
 const NICK_LENGTH: usize = 30;
 
-/// A token; and the header and claims of one, a line each. Only the provider's signature makes it valid.
+/// Fuzzes ID token verification, which must accept only tokens signed by the provider.
+///
+/// The input is tried first as a complete token. Then its first line is used as the header and the rest as
+/// the claims, both unsigned and signed.
 pub fn identity_token(input: &[u8]) {
     signatures::install();
     let key = Ed25519KeyPair::from_seed_unchecked(&[7; 32]).expect("any 32 bytes are a seed");

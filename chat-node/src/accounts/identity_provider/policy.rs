@@ -1,4 +1,5 @@
-//! Makes a person of claims: identities, account name and facts. Its settings are those that a node reloads.
+//! Maps a user's claims to identities, an account name and the facts that sign-in rules check. The settings
+//! used here can be reloaded at runtime.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,15 +16,16 @@ use sha2::{Digest, Sha256};
 
 use super::claims::Claims;
 
-/// Beginning of the issuers of Microsoft Entra, whose `sub` differs for each client ID.
+/// Prefix of Microsoft Entra issuer URLs. Entra's `sub` claim differs for each client ID.
 const ENTRA: &str = "https://login.microsoftonline.com/";
 
 pub(super) struct Policy {
     pub(super) config: config::IdentityProvider,
     pub(super) rules: SignInRules,
     nick_length: usize,
-    /// The claims that rules name, and the facts that they demand.
+    /// Names of the claims that the sign-in rules refer to.
     claims: BTreeSet<String>,
+    /// Hashes of the claim values that the sign-in rules check for.
     facts: BTreeSet<Fact>,
     reads_email: bool,
 }
@@ -45,18 +47,18 @@ impl Policy {
         })
     }
 
-    /// The scopes that a sign-in on the web page asks for.
+    /// Returns the space-separated OAuth scopes that the web client requests at sign-in.
     pub(super) fn scope(&self) -> String {
         let standard = ["openid", "profile", "email"];
-        let more = self.config.scopes.iter().flat_map(|scopes| scopes.split_whitespace());
+        let configured = self.config.scopes.iter().flat_map(|scopes| scopes.split_whitespace());
         standard
             .into_iter()
-            .chain(more.filter(|scope| !standard.contains(scope)))
+            .chain(configured.filter(|scope| !standard.contains(scope)))
             .collect::<Vec<_>>()
             .join(" ")
     }
 
-    /// The claims that the settings read, and that are missing.
+    /// Returns the names of the claims that the configuration uses but that are absent from `claims`.
     pub(super) fn missing<'a>(&'a self, claims: &Claims) -> Vec<&'a str> {
         let named = iter::once(&self.config.username_claim).chain(&self.claims).map(String::as_str);
         let read = named.chain(self.id_claim()).chain(self.reads_email.then_some("email"));
@@ -72,14 +74,16 @@ impl Policy {
     pub(super) fn person(&self, claims: &Claims) -> Person {
         let id = self.id_claim().and_then(|claim| Some((claim, claims.text(claim)?)));
         let identities_at = |issuer: &str| {
-            // No issuer begins with a line feed, so no subject can imitate the second text.
+            // No issuer starts with a line feed, so a crafted subject cannot collide with an ID-claim
+            // identity.
             let by_id = id.map(|(claim, id)| format!("\n{issuer}\n{claim}\n{id}"));
             let texts = iter::once(format!("{issuer}\n{}", claims.subject)).chain(by_id);
             texts.map(|text| IdentityHash(Sha256::digest(text).into()))
         };
         let is_own = |subject: &str| subject == claims.subject || id.is_some_and(|(_, id)| id == subject);
         let link = self.config.links.iter().flatten().find(|(_, subject)| is_own(subject.trim()));
-        // A token from the future must not outrank those that follow it.
+        // Clamp the issue time, so that a token dated in the future does not take precedence over later
+        // tokens.
         let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let issued_at_s = claims.get("iat").and_then(Value::as_f64).map_or(now_s, |at| now_s.min(at as u64));
         let facts = self.facts(claims);
@@ -105,9 +109,10 @@ impl Policy {
 
     fn account(&self, claims: &Claims) -> Result<(String, NameSource), String> {
         let claim = &self.config.username_claim;
-        // Only with rules: the missing claim may be all that has kept the world out of a room.
-        let takes_email = *claim == config::default_username_claim() && self.config.allow.is_some();
-        let username = claims.text(claim).or_else(|| claims.text("email").filter(|_| takes_email));
+        // Fall back to the email address only if allow rules are set. Without rules, the missing claim may be
+        // all that keeps outsiders out of the room.
+        let falls_back_to_email = *claim == config::default_username_claim() && self.config.allow.is_some();
+        let username = claims.text(claim).or_else(|| claims.text("email").filter(|_| falls_back_to_email));
         let username = username.ok_or_else(|| {
             format!(
                 "The token does not have the claim {claim}: an administrator can set another usernameClaim"
@@ -125,13 +130,16 @@ impl Policy {
             email = claims.text("email"),
             email_verified = claims.is_email_verified(),
             missing_claims = self.missing(claims).join(", "),
-            hint = has_overage.then_some("the person has too many groups for a token: use roles in the rule"),
-            "refused a sign-in that meets no rule of accounts.oidc.allow"
+            hint = has_overage
+                .then_some("the user has too many groups to fit in a token: use roles in the rule"),
+            "rejected a sign-in that matches no rule in accounts.oidc.allow"
         );
     }
 }
 
-/// The nick for somebody whom the provider calls `username`: `ann-smith` for `ann.smith@example.org`.
+/// Converts a provider's username to a valid nick, such as `ann-smith` for `ann.smith@example.org`.
+///
+/// Returns `None` if the part before the `@` has no ASCII letter or digit.
 pub(super) fn account_name(username: &str, nick_length: usize) -> Option<String> {
     let local = username.split('@').next().unwrap_or_default();
     let mut nick: String =
@@ -148,7 +156,7 @@ mod tests {
     use super::account_name;
 
     #[test]
-    fn everybody_gets_a_valid_nick() {
+    fn usernames_are_converted_to_valid_nicks() {
         for (username, nick) in [
             ("ann", "ann"),
             ("Ann.Smith@example.org", "Ann-Smith"),

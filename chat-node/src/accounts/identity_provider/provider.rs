@@ -1,4 +1,4 @@
-//! Keys and addresses of the identity provider (OpenID Connect Discovery 1.0).
+//! Fetches the identity provider's signing keys and endpoints (OpenID Connect Discovery 1.0).
 
 use contract::config;
 use jsonwebtoken::jwk::{Jwk, JwkSet};
@@ -8,16 +8,17 @@ use super::client::Client;
 
 pub(super) struct Provider {
     pub(super) keys: JwkSet,
-    /// Where people sign in on web pages.
+    /// URL of the OAuth authorization endpoint, where users sign in with a browser.
     pub(super) authorization_endpoint: Option<String>,
     pub(super) token_endpoint: Option<String>,
     pub(super) userinfo_endpoint: Option<String>,
-    /// How the token endpoint authenticates clients.
+    /// Client authentication methods that the token endpoint supports.
     authentication: Vec<String>,
     pub(super) client: Client,
 }
 
-/// The members of the provider's configuration that are needed (OpenID Connect Discovery 1.0, section 3).
+/// The fields that the node uses from the provider's discovery document (OpenID Connect Discovery 1.0,
+/// section 3).
 #[derive(Deserialize)]
 struct Configuration {
     issuer: String,
@@ -29,7 +30,7 @@ struct Configuration {
     token_endpoint_auth_methods_supported: Vec<String>,
 }
 
-/// A provider without public keys may serve `{}`.
+/// The response of the provider's JWKS endpoint. A provider without public keys may return `{}`.
 #[derive(Deserialize)]
 struct Keys {
     keys: Option<Vec<Jwk>>,
@@ -41,8 +42,8 @@ impl Provider {
         let configuration: Configuration = client.get(&config.configuration_url())?;
         if configuration.issuer != config.issuer {
             return Err(format!(
-                "its configuration has the issuer {}: write that in accounts.oidc.issuer. If people have signed in before, \
-                 add the present one to accounts.oidc.previousIssuers",
+                "its discovery document has the issuer {}: set accounts.oidc.issuer to that value. If users have \
+                 signed in before, add the currently configured issuer to accounts.oidc.previousIssuers",
                 configuration.issuer
             ));
         }
@@ -57,9 +58,10 @@ impl Provider {
         })
     }
 
-    /// Whether the token endpoint takes the client's secret as HTTP authentication: the default.
+    /// Returns whether to send the client secret with HTTP Basic authentication (the default) rather than in
+    /// the form body.
     pub(super) fn takes_secret_in_header(&self) -> bool {
-        let takes = |method: &str| self.authentication.iter().any(|supported| supported == method);
-        takes("client_secret_basic") || !takes("client_secret_post")
+        let supports = |method: &str| self.authentication.iter().any(|supported| supported == method);
+        supports("client_secret_basic") || !supports("client_secret_post")
     }
 }

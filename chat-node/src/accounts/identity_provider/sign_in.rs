@@ -1,7 +1,8 @@
-//! Signs people in on the web page: OAuth 2.0 with an authorization code and PKCE (RFC 6749, RFC 7636).
+//! Sign-in for the web client, using the OAuth 2.0 authorization code flow with PKCE (RFC 6749, RFC 7636).
 //!
-//! The page makes the secrets and keeps them. The node knows the provider's addresses and the client's
-//! secret, so it sends the browser there, and exchanges the code for a token.
+//! The web client generates and keeps the per-sign-in secrets. The node knows the provider's endpoints and
+//! the client secret, so it redirects the browser to the provider and exchanges the authorization code for a
+//! token.
 
 use std::{fs, sync::Arc, time::Duration};
 
@@ -19,19 +20,21 @@ use tokio::{sync::Semaphore, time::timeout};
 use super::{IdentityProvider, NO_ANSWER, provider::Provider, user_info};
 use crate::listeners::http::{self, Body};
 
-/// Path of the page's requests.
+/// URL path of the sign-in endpoint.
 pub(crate) const PATH: &str = "/sign-in";
 
 const MAX_BODY_BYTES: usize = 16 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Microsoft Entra's error for a code of a single-page application that no browser redeems.
+/// Microsoft Entra's error code when a server redeems an authorization code that was issued to a single-page
+/// application.
 const ENTRA_WANTS_BROWSER: &str = "AADSTS9002327";
 const NOT_SINGLE_PAGE: &str =
     "an administrator must register the redirect URI for the platform \"Web\", and set a client secret. ";
-/// Requests to the provider at the same time: anybody can cause them.
+/// Limits concurrent requests to the identity provider, since unauthenticated clients can trigger them.
 static EXCHANGES: Semaphore = Semaphore::const_new(16);
 
-/// Answers `GET`, which leads to the provider, and `POST`, which exchanges the code that it gave.
+/// Handles a sign-in request. `GET` redirects to the identity provider, and `POST` exchanges an authorization
+/// code for a token.
 pub(crate) async fn answer(request: Request<Incoming>, provider: &Arc<IdentityProvider>) -> Response<Body> {
     let (head, body) = request.into_parts();
     let text = match head.method {
@@ -48,18 +51,18 @@ pub(crate) async fn answer(request: Request<Incoming>, provider: &Arc<IdentityPr
     let Ok(_permit) = EXCHANGES.try_acquire() else {
         return http::text(
             StatusCode::SERVICE_UNAVAILABLE,
-            "Many people are signing in, please try again.\n",
+            "Too many sign-ins are in progress, please try again.\n",
         );
     };
-    let (provider, leads) = (Arc::clone(provider), head.method == Method::GET);
-    let answered = tokio::task::spawn_blocking(move || {
-        if leads {
+    let (provider, is_redirect) = (Arc::clone(provider), head.method == Method::GET);
+    let task = tokio::task::spawn_blocking(move || {
+        if is_redirect {
             provider.authorization_url(&text).map(redirect)
         } else {
             provider.exchange(&text).map(token)
         }
     });
-    match answered.await {
+    match task.await {
         Ok(Ok(response)) => response,
         Ok(Err(problem)) => http::text(StatusCode::BAD_GATEWAY, format!("{problem}\n")),
         Err(_) => http::text(StatusCode::INTERNAL_SERVER_ERROR, "The sign-in failed.\n"),
@@ -82,7 +85,7 @@ fn token(token: String) -> Response<Body> {
     response
 }
 
-/// The provider's answer to a code, or to a wrong one (RFC 6749, sections 5.1 and 5.2).
+/// A success or error response from the provider's token endpoint (RFC 6749, sections 5.1 and 5.2).
 #[derive(Deserialize)]
 struct Answer {
     id_token: Option<String>,
@@ -92,17 +95,17 @@ struct Answer {
 }
 
 impl IdentityProvider {
-    /// Name of the provider for people.
+    /// Returns the host of the issuer URL, which is shown to users as the provider's name.
     pub(crate) fn host(&self) -> &str {
         let (_, rest) = self.config.issuer.split_once("://").unwrap_or_default();
         rest.split('/').next().unwrap_or_default()
     }
 
-    /// Where somebody signs in, with the parameters that the page has chosen.
+    /// Builds the provider's authorization URL from the web client's query parameters.
     fn authorization_url(&self, query: &[u8]) -> Result<String, String> {
         let provider = self.known(None).ok_or(NO_ANSWER)?;
         let endpoint = provider.authorization_endpoint.as_deref();
-        let endpoint = endpoint.ok_or("The identity provider signs in nobody on web pages.")?;
+        let endpoint = endpoint.ok_or("The identity provider does not support browser sign-in.")?;
         let mut query = parameters(query, &["redirect_uri", "state", "code_challenge"]);
         query
             .append_pair("client_id", &self.config.client_id)
@@ -113,33 +116,35 @@ impl IdentityProvider {
         Ok(format!("{endpoint}{separator}{}", query.finish()))
     }
 
-    /// The token for a code.
+    /// Exchanges an authorization code for an ID token. Appends the access token if claims must be fetched
+    /// from the UserInfo endpoint.
     fn exchange(&self, form: &[u8]) -> Result<String, String> {
         let provider = self.known(None).ok_or(NO_ANSWER)?;
-        let endpoint = provider.token_endpoint.as_deref().ok_or("The identity provider gives no tokens.")?;
+        let endpoint =
+            provider.token_endpoint.as_deref().ok_or("The identity provider has no token endpoint.")?;
         let mut form = parameters(form, &["redirect_uri", "code", "code_verifier"]);
         form.append_pair("grant_type", "authorization_code");
-        let answer = self.ask(&provider, endpoint, form).map_err(|error| {
+        let response = self.ask(&provider, endpoint, form).map_err(|error| {
             tracing::warn!(
                 issuer = self.config.issuer,
                 error,
-                "cannot exchange the code of a sign-in for a token"
+                "cannot exchange an authorization code for a token"
             );
             NO_ANSWER
         })?;
-        let Answer { id_token, access_token, error, error_description } = answer;
+        let Answer { id_token, access_token, error, error_description } = response;
         let id_token = id_token.ok_or_else(|| {
             let (error, description) = (error.unwrap_or_default(), error_description.unwrap_or_default());
             tracing::warn!(
                 issuer = self.config.issuer,
                 error,
                 description,
-                "the identity provider refused a sign-in"
+                "the identity provider rejected a sign-in"
             );
             let hint = if description.contains(ENTRA_WANTS_BROWSER) { NOT_SINGLE_PAGE } else { "" };
-            format!("The identity provider refused the sign-in: {hint}{error} {description}")
+            format!("The identity provider rejected the sign-in: {hint}{error} {description}")
         })?;
-        // The node that gets the token says what is wrong with it.
+        // Ignore verification errors here. The node that receives the token from the client reports them.
         let claims = super::token::key_id(&id_token).ok().and_then(|key_id| {
             super::token::verify(&id_token, &self.known(key_id.as_deref())?.keys, &self.config).ok()
         });
@@ -168,7 +173,8 @@ impl IdentityProvider {
                 form.append_pair("client_secret", secret);
             }
         }
-        // Okta takes the ID beside the header for a second way of authentication, and refuses both.
+        // Okta treats `client_id` alongside the Authorization header as a second authentication method, and
+        // rejects the request.
         if authorization.is_none() {
             form.append_pair("client_id", &self.config.client_id);
         }
@@ -176,7 +182,8 @@ impl IdentityProvider {
     }
 }
 
-/// The parameters of these names alone: the page may not set others.
+/// Copies only the parameters listed in `names` from a URL-encoded string, so that the web client cannot set
+/// any others.
 fn parameters<'a>(text: &[u8], names: &[&str]) -> Serializer<'a, String> {
     let mut chosen = Serializer::new(String::new());
     chosen.extend_pairs(form_urlencoded::parse(text).filter(|(name, _)| names.contains(&&**name)));

@@ -1,4 +1,4 @@
-//! Verifies the signatures of tokens with `ring`, like all others in this program.
+//! Verifies JWT signatures with `ring`, which this binary uses for all other signatures too.
 
 use jsonwebtoken::{
     Algorithm, DecodingKey, DecodingKeyKind,
@@ -10,16 +10,17 @@ use ring::signature::{
     self as ring_signature, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
 
-/// Nothing here signs tokens or looks into private keys.
+/// A `jsonwebtoken` crypto provider that only verifies signatures. Signing and private key operations are
+/// unsupported.
 static PROVIDER: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
     verifier_factory: |algorithm, key| Ok(Box::new(RingVerifier { algorithm: *algorithm, key: key.clone() })),
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-/// Makes `jsonwebtoken` use `ring`.
+/// Installs `ring` as the crypto provider of `jsonwebtoken`.
 pub(super) fn install() {
-    // Another thread may have done so.
+    // Fails if another thread has already installed the provider.
     let _ = PROVIDER.install_default();
 }
 
@@ -63,7 +64,8 @@ impl Verifier<Vec<u8>> for RingVerifier {
     }
 }
 
-/// Some providers write numbers with a leading zero byte, which `ring` rejects.
+/// Strips leading zero bytes from a big-endian integer. Some providers include them in RSA keys, but `ring`
+/// rejects them.
 fn without_zeros(number: &[u8]) -> &[u8] {
     &number[number.iter().take_while(|byte| **byte == 0).count()..]
 }

@@ -1,4 +1,4 @@
-//! Verifies tokens: JSON Web Tokens (RFC 7519) that are for this room.
+//! Verifies that a JSON Web Token (RFC 7519) was issued for this room.
 
 use contract::config;
 use jsonwebtoken::{
@@ -11,7 +11,7 @@ use super::claims::Claims;
 pub(super) const NO_PUBLIC_KEY: &str = "The identity provider does not sign its tokens with a public key: an \
     administrator must choose a signing key (RS256 or ES256) for this client there";
 
-/// The id of the key that has signed the token, if it names one.
+/// Returns the ID of the signing key (`kid`) from the token's header, if present.
 pub(super) fn key_id(token: &str) -> Result<Option<String>, String> {
     header(token).map(|header| header.kid)
 }
@@ -20,14 +20,14 @@ fn header(token: &str) -> Result<Header, String> {
     decode_header(token).map_err(|_| "This is not a signed token (JWT): send the ID token".to_owned())
 }
 
-/// The claims of a token that one of the keys has signed, for this room and for now.
+/// Verifies a token's signature, issuer, audience and validity period, and returns its claims.
 pub(super) fn verify(
     token: &str,
     keys: &JwkSet,
     config: &config::IdentityProvider,
 ) -> Result<Claims, String> {
     let Header { alg, kid, .. } = header(token)?;
-    // A shared secret cannot be in a public list of keys.
+    // HMAC uses a shared secret, which cannot be in a public key set.
     if keys.keys.is_empty() || alg.family() == AlgorithmFamily::Hmac {
         return Err(NO_PUBLIC_KEY.to_owned());
     }
@@ -45,13 +45,13 @@ pub(super) fn verify(
             Ok(data) => {
                 let subject = data.claims.get("sub").and_then(Value::as_str).unwrap_or_default().to_owned();
                 if subject.is_empty() {
-                    // All people with such a token would share one account.
+                    // All users with an empty subject would share one account.
                     return Err("The token names nobody: its claim sub is empty".to_owned());
                 }
                 return Ok(Claims { subject, all: data.claims });
             }
             Err(error) => match error.kind() {
-                // Perhaps another key.
+                // Another key may match.
                 ErrorKind::InvalidSignature => {}
                 ErrorKind::ExpiredSignature => problem = "The token has expired, get a new one".into(),
                 ErrorKind::ImmatureSignature => problem = "The token is not valid yet".into(),

@@ -1,38 +1,43 @@
-//! Claims that a provider serves only at its UserInfo endpoint (OpenID Connect Core 1.0, section 5.3).
+//! Fetches the claims that a provider serves only at its UserInfo endpoint (OpenID Connect Core 1.0, section
+//! 5.3).
 //!
-//! The node that exchanges a code need not be the one to which the client connects. So the client carries the access
-//! token along, behind the ID token.
+//! The client may connect to a different node than the one that exchanged its authorization code. The client
+//! therefore sends the access token too, appended to the ID token.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ring::digest::{SHA256, SHA384, SHA512, digest};
 
 use super::{claims::Claims, provider::Provider};
 
-/// A bearer token may have this character (RFC 6750), and a JWT has none.
+/// Separator between the ID token and the access token. It is valid in a bearer token (RFC 6750) but never
+/// occurs in a JWT.
 const SEPARATOR: char = '~';
-/// Maximum size of both tokens, so that they fit into a SASL message.
+/// Maximum combined size of the ID token and access token, so that they fit in a SASL message.
 const MAX_BYTES: usize = 11_900;
 
-/// Both tokens as one, or the ID token alone if that would be too long.
+/// Joins the ID token and access token into one string. Returns only the ID token if the result would be too
+/// long.
 pub(super) fn join(id_token: String, access_token: &str) -> String {
     if id_token.len() + access_token.len() >= MAX_BYTES {
         tracing::warn!(
-            "the tokens of a sign-in are too large to ask the UserInfo endpoint for missing claims"
+            "cannot fetch missing claims from the UserInfo endpoint: the ID and access tokens are too large"
         );
         return id_token;
     }
     format!("{id_token}{SEPARATOR}{access_token}")
 }
 
-/// The ID token, and the access token if there is one.
+/// Splits a combined token string into the ID token and the optional access token.
 pub(super) fn split(tokens: &str) -> (&str, Option<&str>) {
     tokens.split_once(SEPARATOR).map_or((tokens, None), |(id, access)| (id, Some(access)))
 }
 
-/// Adds the claims that the provider serves for the access token. An error is for the person who sent it.
+/// Fetches the user's claims from the UserInfo endpoint and merges them into `claims`. An error is a message
+/// for the client.
 pub(super) fn complete(claims: &mut Claims, provider: &Provider, access_token: &str) -> Result<(), String> {
     let Some(endpoint) = &provider.userinfo_endpoint else { return Ok(()) };
-    // The token of another application might bring the roles that the person has there.
+    // An access token issued to another application could add the roles that the user has in that
+    // application.
     if claims.text("at_hash").is_some_and(|hash| !is_hash_of(hash, access_token)) {
         return Err("The access token was not issued with the ID token".to_owned());
     }
@@ -43,7 +48,8 @@ pub(super) fn complete(claims: &mut Claims, provider: &Provider, access_token: &
     claims.add_user_info(user_info)
 }
 
-/// Whether the claim `at_hash` is the first half of the token's hash (section 3.1.3.6).
+/// Returns whether `hash`, the `at_hash` claim, is the first half of the access token's digest (OpenID
+/// Connect Core 1.0, section 3.1.3.6).
 fn is_hash_of(hash: &str, access_token: &str) -> bool {
     [&SHA256, &SHA384, &SHA512].into_iter().any(|algorithm| {
         let whole = digest(algorithm, access_token.as_bytes());

@@ -1,4 +1,4 @@
-//! Requests to JetStream.
+//! Typed requests to the JetStream API.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,8 @@ use serde_json::json;
 
 use crate::{connection::Connection, error::ApiError};
 
-/// Time in which a cluster usually replicates a message.
+/// Typical time that a NATS cluster needs to replicate a message. Used as the delay before retrying a
+/// publish.
 const REPLICATION_TIME: Duration = Duration::from_millis(10);
 
 #[derive(Deserialize)]
@@ -32,7 +33,7 @@ struct ErrorAnswer {
     description: String,
 }
 
-/// The part of an answer that counts messages by subject.
+/// The part of a `STREAM.INFO` response that contains the message count of each subject.
 #[derive(Deserialize)]
 struct SubjectsAnswer {
     state: SubjectsState,
@@ -44,39 +45,41 @@ struct SubjectsState {
     subjects: Option<std::collections::BTreeMap<String, u64>>,
 }
 
-fn decode<T: DeserializeOwned>(subject: &str, answer: &[u8]) -> Result<T, ApiError> {
+fn decode<T: DeserializeOwned>(subject: &str, response: &[u8]) -> Result<T, ApiError> {
     let unexpected =
-        |error| ApiError::NoAnswer(format!("the answer to {subject} cannot be decoded: {error}"));
+        |error| ApiError::NoAnswer(format!("the response to {subject} cannot be decoded: {error}"));
     if let Some(ErrorAnswer { code, description }) =
-        serde_json::from_slice::<Answer>(answer).map_err(unexpected)?.error
+        serde_json::from_slice::<Answer>(response).map_err(unexpected)?.error
     {
         return Err(ApiError::JetStream { code, description });
     }
-    serde_json::from_slice(answer).map_err(unexpected)
+    serde_json::from_slice(response).map_err(unexpected)
 }
 
 impl Connection {
+    /// Sends an idempotent JetStream API request and decodes the response. The request is resent if the
+    /// response is slow.
     pub(crate) async fn api<T: DeserializeOwned>(
         &self,
-        call: &str,
+        operation: &str,
         body: &impl Serialize,
     ) -> Result<T, ApiError> {
-        let subject = format!("$JS.API.{call}");
+        let subject = format!("$JS.API.{operation}");
         let body = serde_json::to_vec(body).expect("requests can be written as JSON");
-        let answer = self.request_repeatedly(&subject, body.into()).await?;
-        decode(&subject, &answer.payload)
+        let response = self.request_repeatedly(&subject, body.into()).await?;
+        decode(&subject, &response.payload)
     }
 
-    /// Like [`Self::api`], for calls that have another effect the second time.
+    /// Sends a JetStream API request without resending it. Use this for requests that are not idempotent.
     pub(crate) async fn api_once<T: DeserializeOwned>(
         &self,
-        call: &str,
+        operation: &str,
         body: &impl Serialize,
     ) -> Result<T, ApiError> {
-        let subject = format!("$JS.API.{call}");
+        let subject = format!("$JS.API.{operation}");
         let body = serde_json::to_vec(body).expect("requests can be written as JSON");
-        let answer = self.request(&subject, None, body.into()).await?;
-        decode(&subject, &answer.payload)
+        let response = self.request(&subject, None, body.into()).await?;
+        decode(&subject, &response.payload)
     }
 
     pub(crate) async fn stream_info(&self, stream: &str) -> Result<Info, ApiError> {
@@ -91,9 +94,9 @@ impl Connection {
         self.api(&format!("STREAM.UPDATE.{}", config.name), config).await
     }
 
-    /// The subjects of the stream that match a filter.
+    /// Returns the subjects in the stream that match `filter`.
     pub(crate) async fn subjects(&self, stream: &str, filter: &str) -> Result<Vec<String>, ApiError> {
-        /// The server returns at most this number at once.
+        /// Maximum number of subjects that the server returns in one response.
         const PAGE: usize = 100_000;
         let mut all = Vec::new();
         loop {
@@ -109,41 +112,44 @@ impl Connection {
         }
     }
 
-    /// Stores a message and returns its sequence. With `expected`, only if that is the sequence of the
-    /// subject's last message, or 0 if it has none.
+    /// Publishes a message to the stream and returns its sequence number.
+    ///
+    /// If `expected_last_sequence` is set, the publish succeeds only if the subject's last message has that
+    /// sequence number. A value of 0 requires the subject to have no messages.
     pub(crate) async fn publish(
         &self,
         subject: &str,
         payload: Bytes,
-        expected: Option<u64>,
+        expected_last_sequence: Option<u64>,
     ) -> Result<u64, ApiError> {
-        let headers = expected.map(|sequence| {
+        let headers = expected_last_sequence.map(|sequence| {
             let mut headers = HeaderMap::new();
             headers.insert("Nats-Expected-Last-Subject-Sequence", sequence.to_string().as_str());
             headers
         });
         let started = Instant::now();
         loop {
-            let answer = self.request(subject, headers.clone(), payload.clone()).await?;
-            match decode::<PublishAck>(subject, &answer.payload) {
-                // The caller would not find the other message yet, and could only try the same again.
+            let response = self.request(subject, headers.clone(), payload.clone()).await?;
+            match decode::<PublishAck>(subject, &response.payload) {
+                // Another message for this subject is still being replicated. The caller could not read that
+                // message yet and would only repeat the same publish, so retry here.
                 Err(error)
                     if error.has_code(ApiError::SUBJECT_IN_FLIGHT)
                         && started.elapsed() < self.answer_within =>
                 {
                     tokio::time::sleep(REPLICATION_TIME).await;
                 }
-                decided => return Ok(decided?.sequence),
+                result => return Ok(result?.sequence),
             }
         }
     }
 
-    /// The last message of a subject, as the stream's leader has it. The subject may have wildcards.
+    /// Fetches the last message of a subject from the stream's leader. The subject may contain wildcards.
     pub(crate) async fn last(&self, stream: &str, subject: &str) -> Result<Option<StreamMessage>, ApiError> {
         self.message(stream, &json!({"last_by_subj": subject})).await
     }
 
-    /// The message with this sequence, as the stream's leader has it.
+    /// Fetches the message with the given sequence number from the stream's leader.
     pub(crate) async fn at_sequence(
         &self,
         stream: &str,
@@ -155,13 +161,13 @@ impl Connection {
     async fn message(
         &self,
         stream: &str,
-        wanted: &serde_json::Value,
+        selector: &serde_json::Value,
     ) -> Result<Option<StreamMessage>, ApiError> {
         #[derive(Deserialize)]
         struct Found {
             message: RawMessage,
         }
-        match self.api::<Found>(&format!("STREAM.MSG.GET.{stream}"), wanted).await {
+        match self.api::<Found>(&format!("STREAM.MSG.GET.{stream}"), selector).await {
             Ok(Found { message }) => message
                 .try_into()
                 .map(Some)
@@ -171,29 +177,30 @@ impl Connection {
         }
     }
 
-    /// The payload of a message that does not change, from any replica that has it.
+    /// Fetches the payload of an immutable message from any replica, falling back to the stream's leader.
+    /// Returns `None` if no message matches `selector`.
     pub(crate) async fn payload(
         &self,
         stream: &str,
-        wanted: &serde_json::Value,
+        selector: &serde_json::Value,
     ) -> Result<Option<Bytes>, ApiError> {
         let subject = format!("$JS.API.DIRECT.GET.{stream}");
-        let body = serde_json::to_vec(wanted).expect("a request can be written as JSON");
+        let body = serde_json::to_vec(selector).expect("a request can be written as JSON");
         match self.request_repeatedly(&subject, body.into()).await {
-            Ok(answer) if answer.status.is_none_or(|status| status == StatusCode::OK) => {
-                Ok(Some(answer.payload))
+            Ok(response) if response.status.is_none_or(|status| status == StatusCode::OK) => {
+                Ok(Some(response.payload))
             }
             // The replica may lag, and the stream may have been created without direct access.
             Ok(_) | Err(ApiError::NoResponders(_)) => {
-                Ok(self.message(stream, wanted).await?.map(|message| message.payload))
+                Ok(self.message(stream, selector).await?.map(|message| message.payload))
             }
             Err(error) => Err(error),
         }
     }
 
-    /// Removes messages of a subject, which may have wildcards.
-    pub(crate) async fn purge(&self, stream: &str, subject: &str, removed: Removed) -> Result<(), ApiError> {
-        let body = match removed {
+    /// Removes messages with the given subject from the stream. The subject may contain wildcards.
+    pub(crate) async fn purge(&self, stream: &str, subject: &str, scope: Removed) -> Result<(), ApiError> {
+        let body = match scope {
             Removed::All => json!({"filter": subject}),
             Removed::Before(sequence) => json!({"filter": subject, "seq": sequence}),
             Removed::AllButLast(count) => json!({"filter": subject, "keep": count}),
@@ -202,11 +209,11 @@ impl Connection {
     }
 }
 
-/// Which messages are removed.
+/// Selects which messages of a subject a purge request removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Removed {
     All,
-    /// The messages before this sequence, which must not be 0.
+    /// All messages before this sequence number, which must not be 0.
     Before(u64),
     AllButLast(u64),
 }

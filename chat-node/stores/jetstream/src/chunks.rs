@@ -1,4 +1,5 @@
-//! Single chunks of history. The smallest thing that the server reads is a part of an object.
+//! Reads and writes individual history chunks. A chunk is stored as several messages (parts), and reads
+//! always fetch whole parts.
 
 use std::ops::Range;
 
@@ -42,13 +43,15 @@ impl ChunkStore for JetStreamStore {
         if !connections.space.has_room_for(chunk.bytes.len()) {
             return Err(ChunkError::Unavailable(SnapshotError::Full { shard }.to_string()));
         }
-        let (written, of_shard) = (chunk.reference(), Shard { connections, connection, shard });
+        let written = chunk.reference();
+        let shard_snapshots = Shard { connections, connection, shard };
         let failed = |error| connections.failed(connection, error);
-        // A compaction that removes nothing writes the same chunk, and the stream would keep both.
-        if of_shard.active_chunks().await.map_err(failed)?.contains(&written) {
+        // A compaction that removes nothing produces an identical chunk. Skip the upload, because the stream
+        // would keep both copies.
+        if shard_snapshots.active_chunks().await.map_err(failed)?.contains(&written) {
             return Ok(written);
         }
-        of_shard.upload_chunk(&written.name(), &chunk.bytes).await.map_err(failed)?;
+        shard_snapshots.upload_chunk(&written.name(), &chunk.bytes).await.map_err(failed)?;
         self.uploads.own().insert((shard, written));
         Ok(written)
     }

@@ -1,9 +1,9 @@
 //! A connection to a NATS server.
 //!
-//! The client library reconnects by itself and then sends the appends that were requested meanwhile.
-//! Here that is wrong: the stream may have lost its end, and a node must not append before it has
-//! verified the history. So each connection has a runtime of its own, which ends with it, together
-//! with everything that was not sent yet.
+//! The client library reconnects automatically and then sends the appends that it buffered in the meantime.
+//! That is unsafe here: the stream may have lost its latest messages, and a chat node must verify the
+//! stream's history before it appends. Each connection therefore has its own Tokio runtime. Dropping the
+//! connection shuts that runtime down and discards all unsent messages.
 
 use std::{
     future::Future,
@@ -31,24 +31,26 @@ use crate::{
     error::{ApiError, cannot_connect},
 };
 
-/// Interval of the pings that notice a dead connection.
+/// Interval between the pings that detect a dead connection.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time after which a request is repeated.
+/// Time to wait for a response before an idempotent request is sent again.
 const REPEAT_AFTER: Duration = Duration::from_millis(500);
 
-/// Delay before the client would reconnect. Its runtime has ended by then.
+/// Reconnect delay that effectively disables the client library's automatic reconnection. The client's
+/// runtime is shut down long before the delay elapses.
 const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub(crate) struct Connection {
     client: Client,
     condition: watch::Sender<Condition>,
     pub(crate) answer_within: Duration,
-    /// Hosts and ports of the configured servers, for messages.
+    /// Hosts and ports of the configured servers, for use in log and error messages.
     pub(crate) address: String,
-    /// Whether the administrator states that the servers flush every message.
+    /// Whether the URL declares that the servers fsync every message (`sync_interval=always`).
     pub(crate) flushes_always: bool,
-    /// The epoch of the files that led here.
+    /// Version of the URL and CA files that this connection was opened with. The connection is outdated once
+    /// those files change.
     pub(crate) epoch: u64,
     _runtime: ClientRuntime,
 }
@@ -56,13 +58,13 @@ pub(crate) struct Connection {
 #[derive(Clone, Debug, Default)]
 struct Condition {
     is_closed: bool,
-    /// How often there was a reason to verify the history again.
+    /// Number of times that the stream has had to be verified again, for example after a request timed out.
     doubts: u64,
-    /// The server's last message about a missing permission.
+    /// The latest permission error that the server reported.
     denied: Option<String>,
 }
 
-/// Runs the tasks of a client, and ends them without waiting.
+/// The Tokio runtime for a NATS client's tasks. Dropping it shuts the tasks down without waiting for them.
 struct ClientRuntime(Option<Runtime>);
 
 impl Drop for ClientRuntime {
@@ -74,18 +76,18 @@ impl Drop for ClientRuntime {
 }
 
 impl Connection {
-    /// Connects to the first server that answers. `credentials` is the content of a credentials file.
+    /// Connects to the first server that responds. `credentials` is the content of a NATS credentials file.
     pub(crate) async fn open(
         (endpoint, epoch): (Endpoint, u64),
         credentials: Option<&str>,
-        connect_within: Duration,
-        answer_within: Duration,
+        connect_timeout: Duration,
+        request_timeout: Duration,
     ) -> Result<Self, OpenError> {
         let address = endpoint.address();
         let (condition, _) = watch::channel(Condition::default());
         let is_connected = Arc::new(AtomicBool::new(false));
         let options =
-            options(&endpoint, credentials, &condition, &is_connected)?.connection_timeout(connect_within);
+            options(&endpoint, credentials, &condition, &is_connected)?.connection_timeout(connect_timeout);
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("nats").enable_all().build();
         let runtime = ClientRuntime(Some(runtime.map_err(|error| {
             OpenError::Unavailable(format!("cannot start a thread for the connection to NATS: {error}"))
@@ -104,7 +106,7 @@ impl Connection {
         Ok(Self {
             client,
             condition,
-            answer_within,
+            answer_within: request_timeout,
             address,
             flushes_always: endpoint.flushes_always,
             epoch,
@@ -116,7 +118,7 @@ impl Connection {
         self.client.server_info()
     }
 
-    /// Largest message that the server accepts.
+    /// Returns the maximum payload size that the server accepts, in bytes.
     pub(crate) fn max_payload(&self) -> usize {
         self.client.max_payload()
     }
@@ -125,12 +127,13 @@ impl Connection {
         self.condition.borrow().is_closed
     }
 
-    /// Whether the server has reported a missing permission.
+    /// Returns whether the server has reported a permission error on this connection.
     pub(crate) fn was_denied(&self) -> bool {
         self.condition.borrow().denied.is_some()
     }
 
-    /// Ends all requests on this connection. Their outcomes are unknown.
+    /// Marks the connection as closed, which fails all pending requests. The server may or may not have
+    /// executed them.
     pub(crate) fn close(&self) {
         self.condition.send_modify(|condition| condition.is_closed = true);
     }
@@ -139,21 +142,22 @@ impl Connection {
         self.condition.borrow().doubts
     }
 
-    /// Requires that the history is verified before the next append, since another server may lead the
-    /// stream.
+    /// Requests that the stream be checked for lost entries before the next append, because its leader may
+    /// have changed.
     pub(crate) fn doubt(&self) {
         self.condition.send_modify(|condition| condition.doubts += 1);
     }
 
-    /// Waits until there are more doubts than these, or until the connection is closed.
-    pub(crate) async fn doubted(&self, known: u64) {
+    /// Waits until [`Self::invalidate_verification`] is called again or the connection is closed.
+    /// `known_count` is the invalidation count that the caller last saw.
+    pub(crate) async fn doubted(&self, known_count: u64) {
         let mut condition = self.condition.subscribe();
-        // The sender is a field of this object.
-        let _ = condition.wait_for(|condition| condition.is_closed || condition.doubts != known).await;
+        // This cannot fail, because `self` owns the sender.
+        let _ = condition.wait_for(|condition| condition.is_closed || condition.doubts != known_count).await;
     }
 
-    /// Waits until the connection is closed, or until the server reports a missing permission that
-    /// concerns this subject.
+    /// Waits until the connection is closed or the server reports a permission error that affects `subject`.
+    /// Returns the corresponding error.
     async fn failed(&self, subject: &str) -> ApiError {
         let mut condition = self.condition.subscribe();
         let concerns = |denied: &String| denied.contains("Subscription") || denied.contains(subject);
@@ -168,20 +172,20 @@ impl Connection {
         }
     }
 
-    /// Waits for a result that the connection should bring.
+    /// Awaits `future`, but fails early if the connection is closed or the server denies access to `subject`.
     pub(crate) async fn or_failed<T>(
         &self,
         subject: &str,
-        waiting: impl Future<Output = T>,
+        future: impl Future<Output = T>,
     ) -> Result<T, ApiError> {
         tokio::select! {
             biased;
-            result = waiting => Ok(result),
+            result = future => Ok(result),
             error = self.failed(subject) => Err(error),
         }
     }
 
-    /// Sends a request and waits for the answer.
+    /// Sends a request and waits for the response.
     pub(crate) async fn request(
         &self,
         subject: &str,
@@ -195,19 +199,21 @@ impl Connection {
         if let Some(headers) = headers {
             request = request.headers(headers);
         }
-        let answer = self.client.send_request(subject.to_owned(), request);
-        self.or_failed(subject, answer).await?.map_err(|error| match error.kind() {
+        let response = self.client.send_request(subject.to_owned(), request);
+        self.or_failed(subject, response).await?.map_err(|error| match error.kind() {
             RequestErrorKind::NoResponders => ApiError::NoResponders(subject.to_owned()),
             RequestErrorKind::MaxPayloadExceeded => ApiError::TooLarge(error.to_string()),
             RequestErrorKind::TimedOut => {
-                ApiError::NoAnswer(format!("no answer to {subject} within {:?}", self.answer_within))
+                ApiError::NoAnswer(format!("no response to {subject} within {:?}", self.answer_within))
             }
             _ => ApiError::NoAnswer(error.to_string()),
         })
     }
 
-    /// Sends a request that may be repeated, and waits for the first answer. The leader that it was sent
-    /// to may be gone, while the next one answers at once.
+    /// Sends an idempotent request, resending it periodically until a response arrives.
+    ///
+    /// The leader that received an earlier attempt may have failed, while its successor can respond
+    /// immediately.
     pub(crate) async fn request_repeatedly(
         &self,
         subject: &str,
@@ -216,7 +222,7 @@ impl Connection {
         repeatedly(|| self.request(subject, None, payload.clone())).await
     }
 
-    /// Sends a message without waiting for anything.
+    /// Publishes a core NATS message without waiting for an acknowledgement.
     pub(crate) async fn send(&self, subject: String, payload: Bytes) -> Result<(), ApiError> {
         let sent = self.client.publish(subject.clone(), payload);
         self.or_failed(&subject, sent).await?.map_err(|error| ApiError::NoAnswer(error.to_string()))
@@ -231,7 +237,9 @@ impl Connection {
     }
 }
 
-/// Begins another attempt beside those that get no answer, and returns the first outcome.
+/// Runs `attempt` as a hedged request and returns the first result.
+///
+/// Starts another concurrent attempt whenever [`RESEND_DELAY`] passes without a result.
 pub(crate) async fn repeatedly<F: Future>(mut attempt: impl FnMut() -> F) -> F::Output {
     let mut attempts = FuturesUnordered::new();
     loop {
@@ -295,7 +303,7 @@ fn options(
         Some((_, given)) if chat_trust::can_read_system_cas() => {
             options.tls_client_config(chat_trust::Trust::Only(given).client_config().with_no_client_auth())
         }
-        // With a TLS configuration, the library insists on reading the system's CAs.
+        // With a custom TLS configuration, the library fails if it cannot read the system's CA certificates.
         Some((file, _)) => options.add_root_certificates(file.clone()),
     })
 }

@@ -1,4 +1,4 @@
-//! The connection of this node, and what it knows about the stream behind it.
+//! Manages this chat node's NATS connection and its cached state of the room's stream.
 
 use std::{
     io::ErrorKind,
@@ -29,18 +29,21 @@ use crate::{
 
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The URL is `nats://user:password@host:4222`, or `tls://` for TLS; several servers are separated
-    /// by commas.
+    /// Paths of the files that contain the server URL and the CA certificate.
+    ///
+    /// The URL has the form `nats://user:password@host:4222`, or `tls://` for TLS. Multiple servers are
+    /// separated by commas.
     pub files: CredentialFiles,
-    /// File with the JWT and the nkey seed of the user, if the URL does not name one.
+    /// Path of a NATS credentials file with the user's JWT and nkey seed. Needed if the URL contains no
+    /// login.
     pub credentials_file: Option<PathBuf>,
-    /// Separates the rooms in one account.
+    /// Name of the room. It keeps the streams of different rooms in one NATS account apart.
     pub room: String,
     pub shards: u16,
-    /// Number of servers that store the stream; `None` for three, or one where there is no cluster.
+    /// Number of stream replicas. `None` means three in a NATS cluster and one on a single server.
     pub replicas: Option<u16>,
     pub connect_within: Duration,
-    /// Timeout of a request. Its outcome is unknown afterwards.
+    /// Timeout for each request. A request that times out may still have been executed.
     pub answer_within: Duration,
 }
 
@@ -52,8 +55,15 @@ impl Options {
         shards: u16,
         replicas: Option<u16>,
     ) -> Self {
-        let (connect_within, answer_within) = (Duration::from_secs(2), Duration::from_secs(3));
-        Self { files, credentials_file, room, shards, replicas, connect_within, answer_within }
+        Self {
+            files,
+            credentials_file,
+            room,
+            shards,
+            replicas,
+            connect_within: Duration::from_secs(2),
+            answer_within: Duration::from_secs(3),
+        }
     }
 
     pub(crate) fn all_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
@@ -61,41 +71,43 @@ impl Options {
     }
 }
 
-/// The state that the store and its reader share.
+/// The NATS connection and the cached stream state, shared by the store and its reader.
 pub(crate) struct Connections {
     pub(crate) options: Options,
     pub(crate) names: Names,
     pub(crate) space: Space,
     endpoint: opening::Endpoint<Endpoint>,
     state: Mutex<State>,
-    /// The last message of the log that the reader has counted.
+    /// Sequence number of the last log message that the reader has processed.
     counted: watch::Sender<u64>,
-    /// A message that the reader's consumer should have delivered long ago; 0 if there is none.
+    /// Sequence number of a message that the JetStream consumer failed to deliver in time, or 0 if there is
+    /// none.
     overdue: watch::Sender<u64>,
 }
 
 #[derive(Default)]
 struct State {
     connection: Option<Arc<Connection>>,
-    /// The content of the credentials file when the last connection was made.
+    /// Content of the credentials file at the time the latest connection was opened.
     credentials: Option<Vec<u8>>,
-    /// The connection whose history was verified, with what it found.
+    /// The latest connection on which the stream was checked for lost entries, with the result of the check.
     verified: Option<Verified>,
-    /// The kept entries of each shard, the directory's first.
+    /// The mapping between log indexes and stream sequence numbers for each shard, ordered by shard ID.
     indexes: Vec<ShardIndex>,
     durability: Option<(Durability, Option<String>)>,
-    /// Hosts and ports, for messages.
+    /// Hosts and ports of the servers, for use in log and error messages.
     address: String,
 }
 
-/// A connection to a stream that continues the history which this node has read.
+/// A connection on which the stream was verified to still contain the entries that this chat node has read.
 #[derive(Clone)]
 pub(crate) struct Verified {
     pub(crate) connection: Arc<Connection>,
-    /// The term of the stream's leader.
+    /// Identifies the server process that led the stream at the time of the verification.
     pub(crate) term: String,
     pub(crate) lineage: Lineage,
-    /// The doubts about the history that this removed.
+    /// The connection's invalidation count when the verification started. The verification is stale once the
+    /// count changes.
     pub(crate) doubts: u64,
 }
 
@@ -132,34 +144,35 @@ impl Connections {
         self.state().durability.clone().unwrap_or((Durability::Memory, None))
     }
 
-    /// Connects, unless there is a connection, and checks the server and the stream. Also returns the
-    /// doubts before that.
+    /// Connects if necessary, then validates the server and the stream.
+    ///
+    /// Returns the connection, its invalidation count from before the validation, and the stream.
     pub(crate) async fn connect(
         &self,
-        creation: Creation,
+        if_missing: Creation,
     ) -> Result<(Arc<Connection>, u64, Stream), OpenError> {
         let existing = self.state().connection.clone().filter(|connection| !connection.is_closed());
         let connection = match existing {
-            // The URL may have changed while it was connecting.
+            // The URL may have changed while the connection was being opened.
             Some(connection) if self.endpoint.is_current(connection.epoch) => connection,
             _ => {
                 self.disconnect();
                 self.new_connection().await?
             }
         };
-        let doubts = connection.doubts();
-        let checked = match stream::open(&connection, &self.names, &self.options, creation).await {
-            Ok(checked) => checked,
+        let invalidation_count = connection.doubts();
+        let stream = match stream::open(&connection, &self.names, &self.options, if_missing).await {
+            Ok(stream) => stream,
             Err(error) => {
-                // A new connection may have the permission that this one lacks.
+                // A new connection may be granted the permission that this connection is missing.
                 if matches!(error, OpenError::Unusable(_)) || connection.was_denied() {
                     connection.close();
                 }
                 return Err(error);
             }
         };
-        self.state().durability = Some(checked.durability(connection.flushes_always));
-        Ok((connection, doubts, checked))
+        self.state().durability = Some(stream.durability(connection.flushes_always));
+        Ok((connection, invalidation_count, stream))
     }
 
     async fn new_connection(&self) -> Result<Arc<Connection>, OpenError> {
@@ -167,10 +180,11 @@ impl Connections {
         let credentials = self.read_credentials()?;
         self.state().address = endpoint.address();
         let text = credentials.as_deref().map(String::from_utf8_lossy);
-        let Options { connect_within, answer_within, .. } = self.options;
+        let (connect_timeout, request_timeout) = (self.options.connect_within, self.options.answer_within);
         let connection =
-            Connection::open((endpoint, epoch), text.as_deref(), connect_within, answer_within).await?;
-        // A reload meanwhile has found no connection to close. The reader would keep this one, and appends refuse it.
+            Connection::open((endpoint, epoch), text.as_deref(), connect_timeout, request_timeout).await?;
+        // If the files were reloaded while connecting, the reload found no connection to close. The reader
+        // would keep using this outdated connection, while appends would reject it.
         if !self.endpoint.is_current(epoch) {
             let reason =
                 format!("the URL or CA of the NATS servers at {} has just changed", connection.address);
@@ -197,7 +211,8 @@ impl Connections {
         }
     }
 
-    /// Reads the files again, and reconnects if they changed.
+    /// Rereads the URL, CA and credentials files. If any of them changed, closes the connection to force a
+    /// reconnect.
     pub(crate) fn reload(&self) {
         let url_changed = self.endpoint.reload();
         let credentials = self.read_credentials();
@@ -209,14 +224,15 @@ impl Connections {
         }
     }
 
-    /// Closes the connection, so that the next request connects to any of the servers.
+    /// Closes the current connection. The next connection may go to any of the configured servers.
     pub(crate) fn disconnect(&self) {
         if let Some(connection) = self.state().connection.take() {
             connection.close();
         }
     }
 
-    /// The connection, if its history was verified.
+    /// Returns the current connection. Fails if the stream has not yet been checked for lost entries on that
+    /// connection.
     pub(crate) fn verified(&self) -> Result<Verified, StoreError> {
         let state = self.state();
         match &state.verified {
@@ -237,29 +253,31 @@ impl Connections {
         self.state().verified = Some(verified);
     }
 
-    /// Turns an error into one of the log. If the outcome is unknown, the history is verified before the
-    /// next append.
+    /// Converts a request error into a [`StoreError`] and updates the connection's state.
+    ///
+    /// A permission error closes the connection. If the request's outcome is unknown, the stream is verified
+    /// again before the next append.
     pub(crate) fn failed(&self, connection: &Connection, error: ApiError) -> StoreError {
         match error {
             ApiError::JetStream { .. } | ApiError::TooLarge(_) => {}
-            // The server checks new permissions when a node connects.
+            // The server applies changed permissions when a client connects.
             ApiError::Denied(_) => connection.close(),
             ApiError::NoResponders(_) | ApiError::NoAnswer(_) => connection.doubt(),
         }
         error.at(&connection.address)
     }
 
-    pub(crate) fn set_indexes(&self, indexes: Vec<ShardIndex>, counted: u64) {
+    pub(crate) fn set_indexes(&self, indexes: Vec<ShardIndex>, processed_sequence: u64) {
         self.state().indexes = indexes;
-        self.counted.send_replace(counted);
+        self.counted.send_replace(processed_sequence);
     }
 
-    /// Calls a function with the index of a shard.
-    pub(crate) fn with_index<T>(&self, shard: ShardId, call: impl FnOnce(&mut ShardIndex) -> T) -> Option<T> {
-        self.state().indexes.get_mut(usize::from(shard.0)).map(call)
+    /// Calls `f` with the shard's [`ShardIndex`]. Returns `None` if the shard is unknown.
+    pub(crate) fn with_index<T>(&self, shard: ShardId, f: impl FnOnce(&mut ShardIndex) -> T) -> Option<T> {
+        self.state().indexes.get_mut(usize::from(shard.0)).map(f)
     }
 
-    /// The last message of the log that was counted.
+    /// Returns the sequence number of the last log message that the reader has processed.
     pub(crate) fn counted(&self) -> u64 {
         *self.counted.borrow()
     }
@@ -268,26 +286,28 @@ impl Connections {
         self.counted.send_replace(sequence);
     }
 
-    /// Waits until the reader's consumer counts as stuck, because it has not delivered this message, which
-    /// is the next, or a later one.
-    pub(crate) async fn consumer_is_stuck(&self, next: u64) {
-        // The sender is a field of this object.
-        let _ = self.overdue.subscribe().wait_for(|overdue| *overdue >= next).await;
+    /// Waits until the JetStream consumer is reported as stuck on the message `next_sequence` or a later
+    /// message.
+    pub(crate) async fn consumer_is_stuck(&self, next_sequence: u64) {
+        // This cannot fail, because `self` owns the sender.
+        let _ = self.overdue.subscribe().wait_for(|overdue| *overdue >= next_sequence).await;
     }
 
-    /// Makes the reader replace its consumer, unless that has delivered this message.
+    /// Reports the message `sequence` as overdue. The reader then replaces its JetStream consumer, unless the
+    /// message has arrived in the meantime.
     pub(crate) fn set_overdue(&self, sequence: u64) {
         self.overdue.send_replace(sequence);
     }
 
-    /// Gives a new consumer its time.
+    /// Clears the overdue message, so that a newly created consumer is not immediately considered stuck.
     pub(crate) fn consumer_was_replaced(&self) {
         self.overdue.send_replace(0);
     }
 
-    /// Waits until the reader has counted an entry that this node appended, and returns its index. A
-    /// consumer may be on a server that is behind or stuck, while the stream's leader answers: if it does
-    /// not deliver anything meanwhile, the reader gets another one.
+    /// Waits until the reader has read back an appended entry, and returns the entry's log index.
+    ///
+    /// The JetStream consumer may run on a lagging or stuck server even though the stream's leader responds.
+    /// If the consumer delivers nothing before the timeout, the reader is told to replace it.
     pub(crate) async fn index_of(
         &self,
         connection: &Connection,
@@ -298,7 +318,7 @@ impl Connections {
         let (before, limit) = (self.counted(), self.options.answer_within);
         let mut counted = self.counted.subscribe();
         let waiting = async {
-            // The sender is a field of this object.
+            // This cannot fail, because `self` owns the sender.
             let _ = counted.wait_for(|counted| *counted >= sequence).await;
         };
         let waiting = tokio::time::timeout(limit, waiting);
@@ -315,11 +335,11 @@ impl Connections {
         }
         match self.with_index(shard, |index| index.find(sequence)).flatten() {
             Some((index, slot)) if slot.crc == Some(crc) => Ok(index),
-            // The lineage had ended, or the stream's new leader lost the entry.
+            // The entry belongs to an outdated lineage, or the stream's new leader lost it.
             _ => {
                 connection.doubt();
                 Err(StoreError::Unavailable(format!(
-                    "the stream at {} has begun another lineage",
+                    "the stream at {} may have lost entries and has started a new lineage",
                     connection.address
                 )))
             }
@@ -327,10 +347,11 @@ impl Connections {
     }
 }
 
-/// Whether a stream that does not exist is created.
+/// What to do if the room's stream does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Creation {
     Create,
-    /// The node has read entries of it.
+    /// Returns an error. Used once this chat node has read from the stream, because a missing stream then
+    /// means data loss.
     Refuse,
 }

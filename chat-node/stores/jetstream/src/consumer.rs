@@ -1,4 +1,4 @@
-//! Reads messages of the stream in order, without gaps.
+//! A JetStream push consumer that delivers the stream's messages in order and detects gaps.
 
 use std::time::Duration;
 
@@ -13,20 +13,20 @@ use crate::{
     error::ApiError,
 };
 
-/// Interval at which the server reports that it has nothing new.
+/// Interval at which the server sends heartbeats to an idle consumer.
 const IDLE_HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// Time without any message after which the consumer counts as lost. A wrong guess does no harm: the
-/// reader continues with a new one.
+/// Time without any message or heartbeat after which the consumer is considered lost. A false positive is
+/// harmless, because the reader continues with a new consumer.
 const SILENCE_LIMIT: Duration = Duration::from_secs(3);
 
-/// A consumer that the server forgets once nobody subscribes to it.
+/// An ephemeral JetStream push consumer. The server deletes it once it has no subscriber.
 pub(crate) struct Consumer {
     subscriber: Subscriber,
     inbox: String,
-    /// Messages received so far.
+    /// Number of messages received so far.
     received: u64,
-    /// Messages that existed when the consumer was created.
+    /// Number of matching messages that were in the stream when the consumer was created.
     pub(crate) pending: u64,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Delivered {
     pub(crate) message: Message,
     pub(crate) sequence: u64,
     pub(crate) time_ns: i64,
-    /// Matching messages that are already behind this one.
+    /// Number of matching messages that follow this message in the stream.
     pub(crate) pending: u64,
 }
 
@@ -45,25 +45,26 @@ struct Created {
 }
 
 impl Consumer {
-    /// Reads the messages whose subjects match, from this sequence on. Without their payloads if
-    /// `headers_only`.
+    /// Creates a consumer for the messages that match `filter`, starting at `first_sequence`. If
+    /// `headers_only` is set, the server omits the payloads.
     pub(crate) async fn open(
         connection: &Connection,
         stream: &str,
         filter: &str,
-        first: u64,
+        first_sequence: u64,
         headers_only: bool,
     ) -> Result<Self, ApiError> {
-        // A cluster places a consumer on any server, for minutes also on one that was killed, and then nobody
-        // answers. Each attempt has its own inbox, so that the servers forget the spare consumers.
-        repeatedly(|| Self::create(connection, stream, filter, first, headers_only)).await
+        // A cluster may place the consumer on any server. For several minutes that includes servers that were
+        // killed, in which case no response arrives. Each attempt uses its own inbox, so that the servers
+        // delete the surplus consumers.
+        repeatedly(|| Self::create(connection, stream, filter, first_sequence, headers_only)).await
     }
 
     async fn create(
         connection: &Connection,
         stream: &str,
         filter: &str,
-        first: u64,
+        first_sequence: u64,
         headers_only: bool,
     ) -> Result<Self, ApiError> {
         let inbox = connection.new_inbox();
@@ -74,7 +75,7 @@ impl Consumer {
             "config": {
                 "deliver_subject": inbox,
                 "deliver_policy": "by_start_sequence",
-                "opt_start_seq": first.max(1),
+                "opt_start_seq": first_sequence.max(1),
                 "ack_policy": "none",
                 "replay_policy": "instant",
                 "filter_subject": filter,
@@ -104,7 +105,7 @@ impl Consumer {
         }
     }
 
-    /// Returns the next message if it is here already.
+    /// Returns the next message if it has already arrived, without waiting for the server.
     pub(crate) async fn next_now(&mut self, connection: &Connection) -> Result<Option<Delivered>, ApiError> {
         while let Some(Some(message)) = self.subscriber.next().now_or_never() {
             if let Some(delivered) = self.on_message(connection, message).await? {
@@ -120,18 +121,18 @@ impl Consumer {
         message: Message,
     ) -> Result<Option<Delivered>, ApiError> {
         if message.status == Some(StatusCode::IDLE_HEARTBEAT) {
-            // The server sends more once it knows that this node keeps up. It asks by the reply
-            // subject, or again by a header of its heartbeats.
+            // Flow control: the server sends more messages only after this client has replied. The subject to
+            // reply to is the message's reply subject, or is repeated in a heartbeat header.
             let stalled = message.headers.as_ref().and_then(|headers| headers.get("Nats-Consumer-Stalled"));
-            let ask = message.reply.as_ref().map(ToString::to_string);
-            if let Some(ask) = ask.or_else(|| stalled.map(ToString::to_string)) {
-                connection.send(ask, Bytes::new()).await?;
+            let reply_to = message.reply.as_ref().map(ToString::to_string);
+            if let Some(reply_to) = reply_to.or_else(|| stalled.map(ToString::to_string)) {
+                connection.send(reply_to, Bytes::new()).await?;
             }
             return Ok(None);
         }
-        let place = message.reply.as_ref().and_then(|reply| Place::parse(reply));
-        let Some(Place { sequence, delivery, time_ns, pending }) = place else {
-            return Err(ApiError::NoAnswer("a message without its place in the stream arrived".to_owned()));
+        let metadata = message.reply.as_ref().and_then(|reply| Place::parse(reply));
+        let Some(Place { sequence, delivery, time_ns, pending }) = metadata else {
+            return Err(ApiError::NoAnswer("received a message without a stream sequence number".to_owned()));
         };
         self.received += 1;
         if delivery != self.received {
@@ -141,12 +142,12 @@ impl Consumer {
     }
 }
 
-/// The place of a delivered message, from its reply subject:
+/// Metadata of a delivered message, parsed from its reply subject:
 /// `$JS.ACK.[domain.account.]stream.consumer.deliveries.sequence.delivery.time.pending`.
 #[derive(Debug, PartialEq, Eq)]
 struct Place {
     sequence: u64,
-    /// Number of the delivery by this consumer.
+    /// The consumer sequence number, which counts the messages that this consumer has delivered.
     delivery: u64,
     time_ns: i64,
     pending: u64,
@@ -174,7 +175,7 @@ mod tests {
     use super::Place;
 
     #[test]
-    fn places_are_parsed_in_both_formats() {
+    fn delivery_metadata_is_parsed_in_both_formats() {
         let expected = Some(Place { sequence: 42, delivery: 7, time_ns: 1_700, pending: 3 });
         assert_eq!(Place::parse("$JS.ACK.stream.consumer.1.42.7.1700.3"), expected);
         assert_eq!(Place::parse("$JS.ACK._.hash.stream.consumer.1.42.7.1700.3.token"), expected);

@@ -1,5 +1,7 @@
-//! Notices a consumer that delivers nothing, although the stream's leader has further messages of the log. A node that
-//! appends notices that by its own entries; one whose users only read needs this.
+//! Detects a JetStream consumer that delivers nothing although the stream's leader has newer log messages.
+//!
+//! A chat node that appends notices a stuck consumer when its own entries do not come back. A chat node whose
+//! clients only read depends on this watchdog.
 
 use std::{sync::Mutex, time::Instant};
 
@@ -8,45 +10,48 @@ use crate::{connection::Connection, connections::Connections, error::ApiError};
 #[derive(Default)]
 pub(crate) struct ConsumerWatchdog(Mutex<Standstill>);
 
-/// Findings since the reader last counted a message.
+/// What the watchdog has observed since the reader last made progress.
 #[derive(Clone, Copy, Default)]
 struct Standstill {
     counted: u64,
-    /// The end of the stream when its leader was asked.
+    /// The stream's last sequence number at the time the watchdog last queried the stream's leader.
     asked_at: u64,
-    /// A message that the consumer has yet to deliver, and since when that is known.
+    /// Sequence number of a message that the consumer has not delivered yet, and the time when the watchdog
+    /// noticed it.
     awaited: Option<(u64, Instant)>,
 }
 
 impl ConsumerWatchdog {
-    /// Called with each heartbeat, with the end of the stream. Sends no request while the reader makes progress, or
-    /// while the stream stays as it is.
+    /// Checks whether the consumer is stuck, and if so tells the reader to replace it.
+    ///
+    /// Called on every heartbeat with the stream's last sequence number. Sends no request while the reader
+    /// makes progress or the stream is unchanged.
     pub(crate) async fn check(
         &self,
         connections: &Connections,
         connection: &Connection,
-        end: u64,
+        last_sequence: u64,
     ) -> Result<(), ApiError> {
         let state = || self.0.lock().expect("no thread panics while it holds the watchdog");
-        let mut standstill = *state();
+        let mut stall = *state();
         let counted = connections.counted();
         let fresh = Standstill { counted, asked_at: counted, awaited: None };
-        match standstill.awaited {
-            _ if standstill.counted != counted => standstill = fresh,
+        match stall.awaited {
+            _ if stall.counted != counted => stall = fresh,
             Some((sequence, since)) if since.elapsed() >= connections.options.answer_within => {
                 connections.set_overdue(sequence);
-                standstill = fresh;
+                stall = fresh;
             }
-            // The stream also has messages that are not for the consumer, such as the parts of snapshots.
-            None if end != standstill.asked_at => {
+            // The stream also contains messages that the consumer filters out, such as snapshot parts.
+            None if last_sequence != stall.asked_at => {
                 let last = connection.last(&connections.names.stream, &connections.names.log()).await?;
                 let unread = last.filter(|last| last.sequence > counted);
-                standstill.awaited = unread.map(|last| (last.sequence, Instant::now()));
-                standstill.asked_at = end;
+                stall.awaited = unread.map(|last| (last.sequence, Instant::now()));
+                stall.asked_at = last_sequence;
             }
             _ => {}
         }
-        *state() = standstill;
+        *state() = stall;
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Derives how to connect from the URL of the servers and the CA certificate.
+//! Parses the server URL and the CA certificate into connection settings.
 
 use std::path::PathBuf;
 
@@ -7,16 +7,16 @@ use chat_log::shared::opening::{CredentialFiles, Credentials, OpenError};
 use chat_trust::Trust;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 
-/// End of the URL if its servers flush every message before they acknowledge it. Only an administrator
-/// of the servers can know: they do not tell their clients.
+/// URL query with which an administrator declares that the servers fsync every message before acknowledging
+/// it. NATS servers do not report this setting to clients.
 const FLUSHES_ALWAYS: &str = "sync_interval=always";
 
-/// The servers to connect to, and how.
+/// The addresses of the NATS servers, with the login and TLS settings for connecting to them.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     pub(crate) servers: Vec<ServerAddr>,
     pub(crate) login: Option<Login>,
-    /// The CA file and its certificates, which verify the servers in place of those of the system.
+    /// Path and certificates of the CA file. If set, these certificates replace the system's trusted CAs.
     pub(crate) ca: Option<(PathBuf, Vec<CertificateDer<'static>>)>,
     pub(crate) flushes_always: bool,
 }
@@ -37,7 +37,7 @@ impl std::fmt::Debug for Login {
 }
 
 impl Endpoint {
-    /// Hosts and ports, for messages.
+    /// Returns the servers' hosts and ports as a comma-separated list, for use in log and error messages.
     pub(crate) fn address(&self) -> String {
         let addresses: Vec<_> =
             self.servers.iter().map(|server| format!("{}:{}", server.host(), server.port())).collect();
@@ -64,7 +64,7 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
         Endpoint { servers: Vec::new(), login: None, ca: None, flushes_always: query.is_some() };
     let mut scheme = "nats";
     for server in servers.split(',').map(str::trim) {
-        // Servers without a scheme have that of the server before them.
+        // A server without a scheme inherits the scheme of the previous server.
         let address = match server.split_once("://") {
             None => server,
             Some((given, address)) => {
@@ -94,7 +94,7 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
         endpoint.servers.push(server);
     }
     if let Some(ca) = &credentials.ca {
-        // The library refuses a file in which any certificate is invalid.
+        // The library rejects the whole file if any certificate in it is invalid.
         let given = CertificateDer::pem_slice_iter(ca).collect::<Result<Vec<_>, _>>().unwrap_or_default();
         if given.is_empty() || Trust::Only(&given).roots().len() < given.len() {
             return Err(OpenError::Unusable(format!(
@@ -108,7 +108,8 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
     Ok(endpoint)
 }
 
-/// The address that messages show for a URL, and its password. For the fuzz targets.
+/// Parses the URL and returns the address shown in error messages, and the password or token. Used by the
+/// fuzz targets.
 #[cfg(debug_assertions)]
 pub fn address_and_password(
     credentials: &Credentials,

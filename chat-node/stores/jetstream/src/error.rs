@@ -1,4 +1,4 @@
-//! Translates errors of the servers and the connection into errors of the log.
+//! Converts NATS server and connection errors into the log's error types.
 
 use std::error::Error;
 
@@ -8,20 +8,20 @@ use chat_log::{
     shared::{opening::OpenError, store::StoreError, tls_error},
 };
 
-/// Why a request to JetStream failed.
+/// The error of a failed JetStream request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ApiError {
-    /// JetStream refused; nothing was changed.
-    #[error("{description} (error {code} of JetStream)")]
+    /// JetStream rejected the request and changed nothing.
+    #[error("{description} (JetStream error {code})")]
     JetStream { code: u64, description: String },
-    /// The user lacks a permission.
+    /// The NATS user is missing a required permission.
     #[error("{0}")]
     Denied(String),
     #[error("the message is larger than the servers accept: {0}")]
     TooLarge(String),
-    #[error("no server with JetStream answers to {0}")]
+    #[error("no JetStream server responds to {0}")]
     NoResponders(String),
-    /// The outcome is unknown.
+    /// No usable response arrived, so the request may or may not have been executed.
     #[error("{0}")]
     NoAnswer(String),
 }
@@ -30,12 +30,14 @@ impl ApiError {
     pub(crate) const STREAM_NOT_FOUND: u64 = 10_059;
     pub(crate) const MESSAGE_NOT_FOUND: u64 = 10_037;
     pub(crate) const WRONG_LAST_SEQUENCE: u64 = 10_071;
-    /// The cluster is still replicating another message with the same subject, so that it does not know
-    /// yet whether the expected message is the last one.
+    /// JetStream error code for a conditional publish that the cluster cannot decide yet, because an earlier
+    /// message with the same subject is still being replicated.
     pub(crate) const SUBJECT_IN_FLIGHT: u64 = 10_164;
-    /// The store of the stream failed, for example because `max_bytes` was reached.
+    /// JetStream error code for a failure to store a message, for example because the stream reached
+    /// `max_bytes`.
     const STORE_FAILED: u64 = 10_077;
-    /// The limits of the account, the server, its disk, and its memory.
+    /// JetStream error codes for exhausted resources: the limits of the account, the server, its disk and its
+    /// memory.
     const FULL: [u64; 4] = [10_002, 10_023, 10_047, 10_028];
 
     pub(crate) fn has_code(&self, expected: u64) -> bool {
@@ -52,7 +54,7 @@ impl ApiError {
         }
     }
 
-    /// The error as one of the store at this address.
+    /// Converts this error into a [`StoreError`]. `address` identifies the servers in the error message.
     pub(crate) fn at(self, address: &str) -> StoreError {
         match &self {
             _ if self.is_full() => StoreError::Refused(Reason::StoreFull, self.to_string()),
@@ -66,7 +68,7 @@ impl ApiError {
     }
 }
 
-/// Explains why no connection could be made.
+/// Converts a connection failure into an [`OpenError`] that explains the likely cause.
 pub(crate) fn cannot_connect(error: &ConnectError, address: &str) -> OpenError {
     if let Some(error) = tls_error::find::<rustls::Error>(error) {
         let remedy = "Set verify: false in the servers' tls block, and authenticate the nodes by password or \
@@ -79,7 +81,7 @@ pub(crate) fn cannot_connect(error: &ConnectError, address: &str) -> OpenError {
             "refuse the user, password, token or credentials file of this node".to_owned()
         }
         ConnectErrorKind::TimedOut => {
-            "do not greet like NATS servers. Is this the port for clients (4222), and not \
+            "did not send the NATS handshake in time. Is this the port for clients (4222), and not \
              the one for monitoring (8222) or for other servers (6222)?"
                 .to_owned()
         }
@@ -88,7 +90,8 @@ pub(crate) fn cannot_connect(error: &ConnectError, address: &str) -> OpenError {
     OpenError::Unavailable(format!("the NATS servers at {address} {reason}"))
 }
 
-/// The message of the first cause. It contains no secrets, since the client removes them from URLs.
+/// Returns the message of the error's root cause. The message contains no secrets, because the client library
+/// removes them from URLs.
 fn innermost(error: &ConnectError) -> String {
     let mut innermost: &dyn Error = error;
     while let Some(source) = innermost.source() {

@@ -1,7 +1,8 @@
-//! Heartbeats of the nodes, and which node leads.
+//! Heartbeats between chat nodes, and election of the room's leader.
 //!
-//! Heartbeats are plain NATS messages, which are not stored: they cost no writes, and a full stream
-//! does not stop them. Only the leader is a message of the stream, which one node can replace.
+//! Heartbeats are core NATS messages, which are not stored. They cost no writes and keep working when the
+//! stream is full. Only the leader record is stored in the stream, where a conditional publish lets one chat
+//! node replace it.
 
 use std::{
     collections::BTreeMap,
@@ -24,11 +25,11 @@ use crate::{
     error::ApiError,
 };
 
-/// Time after which the counter of a silent node is forgotten. The failure detector has noticed its
-/// silence long before.
+/// Time after which the heartbeat counter of a silent chat node is dropped. The failure detector declares the
+/// node dead much earlier.
 const FORGET_AFTER: Duration = Duration::from_secs(120);
 
-/// Payload of the last heartbeat of a node that stops, instead of its counter.
+/// Marker that a chat node sends instead of its heartbeat counter when it shuts down.
 const LEAVES: &str = "leaves";
 
 pub(crate) struct Heartbeats {
@@ -39,13 +40,15 @@ pub(crate) struct Heartbeats {
 #[derive(Default)]
 struct State {
     leader_election: LeaderElection,
-    /// The nodes' heartbeats, and the connection that brings them.
+    /// The subscription to the heartbeat subject, and the connection that it belongs to.
     subscription: Option<(Weak<Connection>, Subscriber)>,
-    /// The counter of each node, and when it was last received.
+    /// The latest heartbeat counter of each chat node, and the time when it was received.
     counters: BTreeMap<Incarnation, (u64, Duration)>,
     own: u64,
-    /// How often this node has subscribed. Heartbeats before that were lost, so that all nodes count as
-    /// heard: the silence was this node's.
+    /// Number of times that this chat node has subscribed to heartbeats.
+    ///
+    /// This number is added to every peer's counter. Peers therefore appear alive after a reconnect, when
+    /// this node may have missed their heartbeats.
     subscriptions: u64,
 }
 
@@ -58,7 +61,8 @@ impl Heartbeats {
         self.state.lock().expect("no thread panics while it holds the heartbeats")
     }
 
-    /// Sends a heartbeat, and evaluates those of the other nodes.
+    /// Sends this chat node's heartbeat, and returns which nodes are alive and whether this node is the
+    /// leader.
     pub(crate) async fn send(
         &self,
         connections: &Connections,
@@ -68,14 +72,14 @@ impl Heartbeats {
         let connection = &verified.connection;
         let failed = |error| connections.failed(connection, error);
         let subject = connections.names.heartbeats();
-        let here = Arc::downgrade(connection);
-        let existing = self.state().subscription.take().filter(|(of, _)| of.ptr_eq(&here));
+        let current_connection = Arc::downgrade(connection);
+        let existing = self.state().subscription.take().filter(|(of, _)| of.ptr_eq(&current_connection));
         let subscription = match existing {
             Some(subscription) => subscription,
             None => {
                 let subscriber = connection.subscribe(subject.clone()).await.map_err(failed)?;
                 self.state().subscriptions += 1;
-                (here, subscriber)
+                (current_connection, subscriber)
             }
         };
         let (count, request) = {
@@ -95,7 +99,7 @@ impl Heartbeats {
         Ok(state.evaluate(me, count, &leader.name, self.started.elapsed()))
     }
 
-    /// Announces that this node stops, and gives up its leadership.
+    /// Announces that this chat node is shutting down, and resigns if it is the leader.
     pub(crate) async fn leave(
         &self,
         connections: &Connections,
@@ -106,7 +110,7 @@ impl Heartbeats {
         verified.connection.send(subject, format!("{me} {LEAVES}").into()).await?;
         let leader = leader(connections, verified).await?;
         if leader.name == me.to_string() {
-            // This also waits until the server has received the message above.
+            // This round trip also ensures that the server has received the message above.
             take_over(connections, verified, leader, "").await?;
         }
         Ok(())
@@ -114,7 +118,7 @@ impl Heartbeats {
 }
 
 impl State {
-    /// Handles the heartbeats that have arrived.
+    /// Updates the peers' counters from all heartbeats that have arrived.
     fn receive(&mut self, now: Duration) {
         let Some((_, subscriber)) = &mut self.subscription else { return };
         while let Some(Some(message)) = subscriber.next().now_or_never() {
@@ -132,7 +136,7 @@ impl State {
     fn evaluate(&mut self, me: Incarnation, own: u64, leader: &str, now: Duration) -> Heartbeat {
         self.counters.insert(me, (own, now));
         if let Ok(leader) = leader.parse().map(Incarnation) {
-            // A leader that this node has not heard yet is given time to send a heartbeat.
+            // Give a leader that this node has not heard from yet some time to send a heartbeat.
             self.counters.entry(leader).or_insert((0, now));
         }
         self.counters.retain(|_, (_, received)| now.saturating_sub(*received) < FORGET_AFTER);
@@ -142,11 +146,11 @@ impl State {
     }
 }
 
-/// The message that names the leader.
+/// The stream message that records which chat node is the room's leader.
 struct Leader {
-    /// Its incarnation; empty if there is none.
+    /// The leader's incarnation (the ID of its process) as text. Empty if there is no leader.
     name: String,
-    /// 0 if there is no message.
+    /// Stream sequence number of the record, or 0 if the stream contains no leader record.
     sequence: u64,
 }
 
@@ -159,23 +163,24 @@ async fn leader(connections: &Connections, verified: &Verified) -> Result<Leader
     }))
 }
 
-/// Replaces the leader, unless another node was faster. Returns the leader afterwards.
+/// Replaces the leader record, unless another chat node has replaced it first. Returns the resulting record.
 async fn take_over(
     connections: &Connections,
     verified: &Verified,
-    present: Leader,
-    next: &str,
+    current: Leader,
+    new_leader: &str,
 ) -> Result<Leader, ApiError> {
     let (connection, names) = (&verified.connection, &connections.names);
-    if present.sequence > 0 {
-        // The new message then fits into a full stream.
-        let removed = Removed::Before(present.sequence + 1);
+    if current.sequence > 0 {
+        // Remove the old record first, so that the new record fits even into a full stream.
+        let removed = Removed::Before(current.sequence + 1);
         connection.purge(&names.stream, &names.leader(), removed).await?;
     }
-    match connection.publish(&names.leader(), next.to_owned().into(), Some(0)).await {
-        Ok(sequence) => Ok(Leader { name: next.to_owned(), sequence }),
+    match connection.publish(&names.leader(), new_leader.to_owned().into(), Some(0)).await {
+        Ok(sequence) => Ok(Leader { name: new_leader.to_owned(), sequence }),
         Err(error) if error.has_code(ApiError::WRONG_LAST_SEQUENCE) => leader(connections, verified).await,
-        // Nobody leads until there is space; appends of all nodes request the snapshots that make it.
+        // There is no leader until space is available. Appends on any chat node request the snapshots that
+        // free space.
         Err(error) if error.is_full() => Ok(Leader { name: String::new(), sequence: 0 }),
         Err(error) => Err(error),
     }

@@ -1,28 +1,30 @@
-//! Maps the sequences of the stream to the indexes of a shard. Pure.
+//! Maps stream sequence numbers to the log indexes of a shard. Performs no I/O.
 
 use std::collections::VecDeque;
 
 use chat_entry::ids::{Index, Lineage};
 
-/// An entry's place in the stream.
+/// The location and metadata of a log entry in the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot {
     pub(crate) sequence: u64,
-    /// Time of the append, by the server's clock. Together with the sequence it identifies an entry,
-    /// since two histories may have the same sequences.
+    /// Server timestamp of the append, in nanoseconds since the Unix epoch.
+    ///
+    /// The timestamp and the sequence number together identify an entry, because sequence numbers may be
+    /// reused after data loss.
     pub(crate) time_ns: i64,
     pub(crate) bytes: u32,
-    /// CRC of the payload, if this node has read it.
+    /// CRC-32C of the payload, or `None` if this chat node has not read the payload.
     pub(crate) crc: Option<u32>,
 }
 
-/// The kept entries of a shard, in order.
+/// The stream locations of a shard's retained log entries, in log order.
 #[derive(Clone, Debug)]
 pub(crate) struct ShardIndex {
-    /// Index of the first slot.
+    /// Log index of the oldest retained entry.
     first: Index,
     slots: VecDeque<Slot>,
-    /// The lineage of the newest entry.
+    /// Lineage of the latest entry. The lineage increases whenever entries may have been lost.
     lineage: Lineage,
 }
 
@@ -33,24 +35,27 @@ impl Default for ShardIndex {
 }
 
 impl ShardIndex {
-    /// Counts an entry that was read from the stream, in its order. Returns its index, or `None` if
-    /// its lineage had ended before: such an entry has no effect. An entry may be read twice.
-    pub(crate) fn insert(&mut self, lineage: Lineage, slot: Slot) -> Option<Index> {
-        if self.slots.back().is_some_and(|last| slot.sequence <= last.sequence) {
-            let (index, known) = self.find_mut(slot.sequence)?;
-            known.crc = known.crc.or(slot.crc);
+    /// Records an entry read from the stream and returns its log index.
+    ///
+    /// Entries must be inserted in stream order, but may be inserted again. Returns `None` and ignores the
+    /// entry if its lineage is older than that of a preceding entry.
+    pub(crate) fn insert(&mut self, lineage: Lineage, location: Slot) -> Option<Index> {
+        if self.slots.back().is_some_and(|last| location.sequence <= last.sequence) {
+            let (index, known) = self.find_mut(location.sequence)?;
+            known.crc = known.crc.or(location.crc);
             return Some(index);
         }
         if lineage < self.lineage {
             return None;
         }
         self.lineage = lineage;
-        self.slots.push_back(slot);
+        self.slots.push_back(location);
         Some(self.last())
     }
 
-    /// Numbers the slots so that the entry with this sequence has this index. Returns false if it is
-    /// not among them.
+    /// Renumbers the entries so that the entry at stream position `sequence` has log index `index`.
+    ///
+    /// Returns `false` if no entry has that sequence number, or if the first index would be less than 1.
     pub(crate) fn anchor(&mut self, index: Index, sequence: u64) -> bool {
         let Ok(position) = self.slots.binary_search_by_key(&sequence, |slot| slot.sequence) else {
             return false;
@@ -62,7 +67,7 @@ impl ShardIndex {
         true
     }
 
-    /// The oldest kept entry; `last + 1` if none is.
+    /// Returns the index of the oldest retained entry, or `last() + 1` if there are no entries.
     pub(crate) fn first(&self) -> Index {
         self.first
     }
@@ -90,8 +95,10 @@ impl ShardIndex {
         Some((Index(self.first.0 + position as u64), &mut self.slots[position]))
     }
 
-    /// Forgets entries that the stream no longer has, those before this sequence. The newest is kept,
-    /// in the stream too: the history is verified with it.
+    /// Drops the entries before `sequence`, which have been purged from the stream.
+    ///
+    /// The latest entry is always retained, both here and in the stream, because it is used to detect data
+    /// loss.
     pub(crate) fn trim(&mut self, sequence: u64) {
         while self.slots.len() > 1 && self.slots[0].sequence < sequence {
             self.slots.pop_front();

@@ -1,19 +1,20 @@
-//! The log of a room in NATS JetStream (2.12 or newer in a cluster, 2.9 or newer as a single server), in one stream.
+//! Stores a room's log in one NATS JetStream stream. Requires NATS 2.12 or newer in a cluster, or 2.9 or
+//! newer on a single server.
 //!
-//! The stream numbers the messages of all shards together, but a log needs an index without holes
-//! for each shard. Each node therefore counts: it reads the entries of all shards in the stream's
-//! order, and its [`index`] maps their sequences to indexes. An append is answered once this node
-//! has read its entry back.
+//! JetStream assigns one sequence of numbers to the messages of all shards, but each shard needs consecutive
+//! indexes. Every chat node therefore reads the entries of all shards in stream order, and its [`index`] maps
+//! their sequence numbers to log indexes. An append completes once the chat node has read its own entry back.
 //!
-//! The server cannot refuse an append because of its lineage. Instead the subject of an entry names
-//! the lineage, and every node skips entries of a lineage that had already ended at their place in
-//! the stream. Since all nodes read the same stream, all of them skip the same entries.
+//! A new lineage of the log starts whenever entries may have been lost. The server cannot reject an append
+//! that belongs to an outdated lineage. Instead, the subject of each entry contains its lineage, and chat
+//! nodes skip an entry if a later lineage precedes it in the stream. All chat nodes read the same stream, so
+//! they all skip the same entries.
 //!
-//! Snapshots, the number of shards and the leader are messages of the same stream, so that a restore
-//! or a loss of its end can never separate them from the entries.
+//! Snapshots, the shard count and the room's leader are stored in the same stream. A restore or the loss of
+//! the latest messages therefore never separates them from the entries.
 //!
-//! `credentials.rs` parses the URL, `stream.rs` has the stream's settings and decides whether a server can
-//! hold a log, and `names.rs` has the subjects. `store.rs` appends and `reader.rs` reads.
+//! `credentials.rs` parses the URL. `stream.rs` configures the stream and checks that the server is suitable.
+//! `names.rs` builds the subjects. `store.rs` appends entries and `reader.rs` reads them.
 
 mod api;
 mod chunks;

@@ -1,7 +1,8 @@
-//! Begins a new lineage when the stream may have lost its end.
+//! Starts a new lineage of the log when the stream may have lost its latest messages.
 //!
-//! A message of the stream names the current lineage, and the term of the leader under which it
-//! began. The first node that finds another term begins the next one. The other nodes find it done.
+//! A message in the stream records the current lineage, and the term of the stream leader under which it
+//! started. The first chat node that sees a different term starts the next lineage. The other chat nodes
+//! adopt that lineage.
 
 use async_nats::jetstream::message::StreamMessage;
 use chat_entry::{
@@ -16,10 +17,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{connection::Connection, connections::Connections, error::ApiError, names::LogSubject};
 
-/// Version of the format of subjects and messages. A program refuses a stream with another version.
+/// Version of the subject and message format. A stream with any other version is rejected.
 const FORMAT: u32 = 1;
 
-/// Attempts to change the room's message while other nodes do the same.
+/// Maximum number of attempts to write the room's metadata when other chat nodes write it concurrently.
 const TRIES: usize = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,23 +28,25 @@ struct Room {
     format: u32,
     shards: u16,
     lineage: Lineage,
-    /// The term of the stream's leader when the lineage began.
+    /// Identifies the server process that led the stream when the current lineage started.
     term: String,
 }
 
-/// Why a new lineage may be necessary.
+/// Evidence that the stream may have lost entries. It determines whether the log starts a new lineage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
-    /// None, unless another process leads the stream.
+    /// There is no sign of data loss. A new lineage starts only if the stream's leader has changed.
     Term,
-    /// This node knows that entries are missing.
+    /// Entries that this chat node has read are missing from the stream.
     Loss,
-    /// The server may have restarted, which its term does not show. Another node may have begun a lineage
-    /// for that reason, after the one that this node knows.
+    /// The server may have restarted without a visible leader change.
+    ///
+    /// A new lineage starts, unless another chat node has already started a lineage later than `known`.
     Restart { known: Option<Lineage> },
 }
 
-/// Checks that the stream holds this room. Creates its first lineage in an empty stream.
+/// Checks that the stream's format version and shard count match the configuration. Writes the room's
+/// metadata if the stream has none yet.
 pub(crate) async fn check_room(
     connections: &Connections,
     connection: &Connection,
@@ -52,7 +55,7 @@ pub(crate) async fn check_room(
     read_or_create(connections, connection, term).await.map(|_| ())
 }
 
-/// Returns the current lineage after beginning a new one if necessary.
+/// Returns the log's current lineage, after starting a new lineage if the stream may have lost entries.
 pub(crate) async fn continue_or_begin(
     connections: &Connections,
     connection: &Connection,
@@ -75,7 +78,7 @@ pub(crate) async fn continue_or_begin(
             match write(connections, connection, &next, revision).await {
                 Ok(_) => next.lineage,
                 Err(error) if error.has_code(ApiError::WRONG_LAST_SEQUENCE) => {
-                    // Another node has begun one.
+                    // Another chat node has started a new lineage first.
                     evidence = Evidence::Term;
                     continue;
                 }
@@ -92,12 +95,13 @@ pub(crate) async fn continue_or_begin(
         return Ok(lineage);
     }
     Err(StoreError::Unavailable(format!(
-        "the lineage of the stream at {} changes all the time",
+        "the lineage of the stream at {} keeps changing: other chat nodes are updating it concurrently",
         connection.address
     )))
 }
 
-/// Adds the entry that begins a lineage to a shard, unless the shard has it.
+/// Appends the entry that marks the start of `lineage` to a shard's log, unless the shard already has that
+/// entry.
 async fn begin(
     connections: &Connections,
     connection: &Connection,
@@ -106,17 +110,17 @@ async fn begin(
 ) -> Result<(), ApiError> {
     let names = &connections.names;
     let last = connection.last(&names.stream, &names.entries(shard)).await?;
-    let present = last.and_then(|message| match names.parse_log(&message.subject) {
+    let current = last.and_then(|message| match names.parse_log(&message.subject) {
         Some(LogSubject::Entry(_, lineage)) => Some(lineage),
         _ => None,
     });
-    if present >= Some(lineage) {
+    if current >= Some(lineage) {
         return Ok(());
     }
     let payload = Entry::encode_proposals(&[Proposal::begins_lineage(lineage)]);
     match connection.publish(&names.entry(shard, lineage), payload.into(), Some(0)).await {
         Err(error) if error.has_code(ApiError::WRONG_LAST_SEQUENCE) => Ok(()),
-        begun => begun.map(|_| ()),
+        result => result.map(|_| ()),
     }
 }
 
@@ -165,7 +169,7 @@ fn check(
     if room.shards != shards {
         return Err(OpenError::Unusable(format!(
             "the room {:?} in the stream at {address} has {} shards, but {shards} are configured. The number of shards \
-             is fixed: configure {}, or name another room",
+             is fixed: configure {}, or use another room name",
             connections.options.room, room.shards, room.shards
         )));
     }

@@ -1,4 +1,4 @@
-//! Names of the room's stream and of the subjects of its messages.
+//! Builds the name of the room's stream and the subjects of its messages.
 
 use std::fmt::Write;
 
@@ -7,31 +7,31 @@ use chat_entry::ids::{Lineage, ShardId};
 #[derive(Clone, Debug)]
 pub(crate) struct Names {
     pub(crate) stream: String,
-    /// First tokens of all subjects of the room.
+    /// Prefix shared by all subjects of the room.
     prefix: String,
 }
 
-/// The kind of a message in the log's part of the stream.
+/// The parsed subject of a log message, which is either an entry or a snapshot activation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogSubject {
     Entry(ShardId, Lineage),
-    /// The activation of a snapshot.
+    /// A message that makes an uploaded snapshot the shard's active snapshot.
     Snapshot(ShardId),
 }
 
 impl Names {
-    /// `room` separates the rooms in one account.
+    /// Creates the names for `room`. Rooms in the same NATS account never share a stream name or subject.
     pub(crate) fn new(room: &str) -> Self {
         let room = token(room);
         Self { stream: format!("chatroom-{room}"), prefix: format!("chatroom.{room}") }
     }
 
-    /// All messages of the stream.
+    /// Returns the wildcard subject that matches all messages stored in the stream.
     pub(crate) fn stored(&self) -> String {
         format!("{}.store.>", self.prefix)
     }
 
-    /// The number of shards and the lineage.
+    /// Returns the subject of the room's metadata message, which contains the shard count.
     pub(crate) fn room(&self) -> String {
         format!("{}.store.room", self.prefix)
     }
@@ -40,17 +40,17 @@ impl Names {
         format!("{}.store.leader", self.prefix)
     }
 
-    /// Messages that find out whether a full stream has space again.
+    /// Returns the subject of the probe messages that test whether a full stream accepts writes again.
     pub(crate) fn probe(&self) -> String {
         format!("{}.store.probe", self.prefix)
     }
 
-    /// Heartbeats, which are not stored.
+    /// Returns the subject of the chat nodes' heartbeats, which are not stored in the stream.
     pub(crate) fn heartbeats(&self) -> String {
         format!("{}.alive", self.prefix)
     }
 
-    /// Entries and activated snapshots of all shards.
+    /// Returns the wildcard subject that matches the log entries and snapshot activations of all shards.
     pub(crate) fn log(&self) -> String {
         format!("{}.store.log.>", self.prefix)
     }
@@ -59,17 +59,17 @@ impl Names {
         format!("{}.store.log.{shard}.{}", self.prefix, lineage.0)
     }
 
-    /// The entries of a shard in all lineages.
+    /// Returns the wildcard subject that matches all log entries of a shard.
     pub(crate) fn entries(&self, shard: ShardId) -> String {
         format!("{}.store.log.{shard}.*", self.prefix)
     }
 
-    /// The activated snapshots of a shard.
+    /// Returns the subject of the messages that activate a shard's snapshots.
     pub(crate) fn snapshot(&self, shard: ShardId) -> String {
         format!("{}.store.log.{shard}", self.prefix)
     }
 
-    /// The parts of a snapshot or chunk.
+    /// Returns the wildcard subject that matches all parts of one stored snapshot or history chunk.
     pub(crate) fn object(&self, shard: ShardId, object: &str) -> String {
         format!("{}.store.data.{shard}.{object}.*", self.prefix)
     }
@@ -78,12 +78,12 @@ impl Names {
         format!("{}.store.data.{shard}.{object}.{part}", self.prefix)
     }
 
-    /// The parts of all snapshots and chunks of a shard.
+    /// Returns the wildcard subject that matches the parts of all snapshots and history chunks of a shard.
     pub(crate) fn objects(&self, shard: ShardId) -> String {
         format!("{}.store.data.{shard}.>", self.prefix)
     }
 
-    /// Parses a subject that [`Self::log`] matches.
+    /// Parses the subject of a log entry or snapshot activation. Returns `None` for any other subject.
     pub(crate) fn parse_log(&self, subject: &str) -> Option<LogSubject> {
         let rest = subject.strip_prefix(&self.prefix)?.strip_prefix(".store.log.")?;
         match rest.split_once('.') {
@@ -95,8 +95,7 @@ impl Names {
     }
 }
 
-/// Encodes a name so that it can be a part of a subject and of a stream's name. Different names stay
-/// different.
+/// Escapes a name for use in a subject or stream name. Distinct names produce distinct results.
 fn token(name: &str) -> String {
     let mut token = String::with_capacity(name.len());
     for byte in name.bytes() {

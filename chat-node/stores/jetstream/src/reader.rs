@@ -1,4 +1,4 @@
-//! Reads the entries of all shards, and counts them.
+//! Reads the log entries of all shards from the stream and assigns their indexes.
 
 use std::{
     sync::Arc,
@@ -22,37 +22,40 @@ use crate::{
     snapshots,
 };
 
-/// Time for the new leader of a cluster to read the entries that it has acknowledged. Until then it
-/// may answer as if they did not exist.
+/// Maximum time to wait for a new stream leader to catch up with the acknowledged entries. Until it has
+/// caught up, the leader may report those entries as missing.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(10);
 
-/// Time without a leader after which the node connects to another server: this one may be cut off from
-/// its cluster. An election takes less.
+/// Time without a stream leader after which the chat node reconnects, because its NATS server may be
+/// partitioned from the cluster. A leader election takes less time than this.
 const ISOLATION_LIMIT: Duration = Duration::from_secs(10);
 
-/// Entries and bytes that are returned at once.
+/// Maximum number of entries that the reader returns in one batch.
 const MAX_ENTRIES: usize = 512;
+/// Total payload size, in bytes, at which the reader stops adding entries to a batch.
 const MAX_BYTES: usize = 1 << 20;
 
-/// An entry that this node has read.
+/// The shard, log index and stream location of an entry that this chat node has read.
 type Known = (ShardId, Index, Slot);
 
 pub struct JetStreamReader {
     connections: Arc<Connections>,
-    /// The last entry of each shard that was returned.
+    /// Index of the last entry that the reader has returned, for each shard.
     after: Vec<Index>,
-    /// The next message to read.
+    /// Stream sequence number of the next message to read.
     next: u64,
     reading: Option<(Verified, Consumer)>,
-    /// A message that was delivered, but belongs to a lineage that this node has not verified yet.
+    /// A delivered message that is held back until the stream has been checked for lost entries again.
     held: Option<Delivered>,
-    /// The lineage that was verified last.
+    /// The log's lineage as of the last successful verification. The lineage changes when entries may have
+    /// been lost.
     lineage: Option<Lineage>,
-    /// There was no consumer since the history was verified last, so the servers may have restarted.
+    /// Whether the consumer has been lost since the stream was last verified. If so, the servers may have
+    /// restarted.
     was_interrupted: bool,
-    /// Since when the history cannot be verified.
+    /// Time of the first of the consecutive failed attempts to verify the stream. `None` after a success.
     failing_since: Option<Instant>,
-    /// Since when the stream ends before the entries that this node has read.
+    /// Time when the stream was first seen to end before an entry that this chat node has already read.
     ends_early_since: Option<Instant>,
 }
 
@@ -77,7 +80,8 @@ impl JetStreamReader {
         }
     }
 
-    /// Connects if necessary, and verifies that the stream continues the history that this node has read.
+    /// Connects if necessary, and verifies that the stream still contains the entries that this chat node has
+    /// read.
     async fn verify(&mut self) -> Result<Verified, StoreError> {
         let verified = self.try_verify().await;
         if verified.is_ok() {
@@ -90,9 +94,11 @@ impl JetStreamReader {
     }
 
     async fn try_verify(&mut self) -> Result<Verified, StoreError> {
-        let (connection, doubts, stream) = self.connections.connect(Creation::Refuse).await?;
+        let (connection, invalidation_count, stream) = self.connections.connect(Creation::Refuse).await?;
         let missing = self.find_missing(&connection).await?;
-        if missing.is_some_and(|(.., slot)| slot.sequence > stream.info.state.last_sequence)
+        let stream_ends_early =
+            missing.is_some_and(|(.., slot)| slot.sequence > stream.info.state.last_sequence);
+        if stream_ends_early
             && connection.server().cluster.is_some()
             && self.ends_early_since.get_or_insert_with(Instant::now).elapsed() < CATCH_UP_LIMIT
         {
@@ -119,14 +125,16 @@ impl JetStreamReader {
                 connection.address, slot.sequence, stream.info.state.last_sequence
             )));
         }
-        (self.lineage, self.was_interrupted) = (Some(lineage), false);
-        let verified = Verified { connection, term: stream.term, lineage, doubts };
+        self.lineage = Some(lineage);
+        self.was_interrupted = false;
+        let verified = Verified { connection, term: stream.term, lineage, doubts: invalidation_count };
         connections.set_verified(verified.clone());
         Ok(verified)
     }
 
     async fn open_consumer(&mut self) -> Result<(Verified, Consumer), StoreError> {
-        (self.held, self.was_interrupted) = (None, true);
+        self.held = None;
+        self.was_interrupted = true;
         let verified = self.verify().await?;
         let names = &self.connections.names;
         let consumer = Consumer::open(&verified.connection, &names.stream, &names.log(), self.next, false)
@@ -136,8 +144,9 @@ impl JetStreamReader {
         Ok((verified, consumer))
     }
 
-    /// Returns the newest of the shards' last known entries that is missing in the stream, or another
-    /// one.
+    /// Checks that the stream still contains the last entry read from each shard.
+    ///
+    /// Returns the latest such entry that is missing or has been replaced, or `None` if all are intact.
     async fn find_missing(&self, connection: &Connection) -> Result<Option<Known>, StoreError> {
         let connections = &self.connections;
         let known = connections.options.all_shards().filter_map(|shard| {
@@ -159,8 +168,10 @@ impl JetStreamReader {
             && message.time.unix_timestamp_nanos() == i128::from(slot.time_ns)
     }
 
-    /// Waits for messages, and returns the entries among them. Verifies the history when there are doubts
-    /// about it; the consumer continues, since a new one may have to wait for the servers.
+    /// Waits for messages and returns the log entries among them. The result may be empty.
+    ///
+    /// Verifies the stream again if the last verification was invalidated. The existing consumer is kept in
+    /// that case, because creating a consumer can be slow.
     async fn read(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
         let (verified, mut consumer) = match self.reading.take() {
             Some(reading) => reading,
@@ -172,7 +183,7 @@ impl JetStreamReader {
                 Ok(verified) if Arc::ptr_eq(&verified.connection, &connection) => {
                     self.reading = Some((verified, consumer));
                 }
-                // The consumer ended with its connection.
+                // The consumer belonged to the old connection, so drop it.
                 Ok(_) => {}
                 Err(error) => {
                     if !connection.is_closed() {
@@ -192,7 +203,7 @@ impl JetStreamReader {
                     Some(delivered.map_err(|error| self.connections.failed(&connection, error))?)
                 }
                 () = self.connections.consumer_is_stuck(self.next) => {
-                    // The servers choose a place for the next one at random.
+                    // Drop the consumer. The cluster places its replacement on a random server.
                     return Ok(Vec::new());
                 }
             },
@@ -200,7 +211,7 @@ impl JetStreamReader {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         while let Some(message) = delivered.take() {
             if self.lineage_of(&message) > verified.lineage {
-                // Another node found a reason to begin it.
+                // Another chat node has detected possible data loss and started a new lineage.
                 self.held = Some(message);
                 connection.doubt();
                 break;
@@ -216,7 +227,7 @@ impl JetStreamReader {
             match consumer.next_now(&connection).await {
                 Ok(next) => delivered = next,
                 Err(error) => {
-                    // What was counted must still be returned.
+                    // The entries that were already indexed must still be returned.
                     self.connections.failed(&connection, error);
                     self.connections.set_counted(self.next - 1);
                     return Ok(entries);
@@ -235,7 +246,8 @@ impl JetStreamReader {
         }
     }
 
-    /// Counts a message. Returns the entry, if it is one that was not returned before.
+    /// Updates the shard's index with a delivered message. Returns the log entry in the message, unless it
+    /// has been returned before or must be skipped.
     fn count(&mut self, delivered: Delivered) -> Option<StoredEntry> {
         let Delivered { message, sequence, time_ns, .. } = delivered;
         let payload = &message.payload;
@@ -256,7 +268,7 @@ impl JetStreamReader {
                 Some(StoredEntry { shard, index, time_ms, payload: payload.to_vec() })
             }
             Some(LogSubject::Snapshot(shard)) => {
-                // The node that saved it removes the entries before the previous one.
+                // The chat node that saved this snapshot purges the entries before the previous snapshot.
                 if let Some(oldest) = snapshots::oldest_kept(payload) {
                     self.connections.with_index(shard, |index| index.trim(oldest));
                 }
@@ -278,9 +290,10 @@ impl Reader for JetStreamReader {
     }
 }
 
-/// Reads where all entries are in the stream, without their payloads. Returns the last message that
-/// was delivered. The consumer may be on a server that lags behind the stream's leader: the reader then
-/// continues with what is missing here.
+/// Fills `indexes` with the stream locations of all log entries, without fetching their payloads.
+///
+/// Returns the sequence number of the last message scanned. If the consumer runs on a lagging server, the
+/// scan ends early and the reader fetches the remaining entries later.
 pub(crate) async fn scan(
     connections: &Connections,
     connection: &Connection,
@@ -291,13 +304,14 @@ pub(crate) async fn scan(
     let last = connection.stream_info(&names.stream).await.map_err(failed)?.state.last_sequence;
     let mut consumer =
         Consumer::open(connection, &names.stream, &names.log(), 0, true).await.map_err(failed)?;
-    let (mut pending, mut counted) = (consumer.pending, 0);
+    let (mut pending, mut last_scanned) = (consumer.pending, 0);
     while pending > 0 {
         let delivered = consumer.next(connection).await.map_err(failed)?;
         if delivered.sequence > last {
             break;
         }
-        (pending, counted) = (delivered.pending, delivered.sequence);
+        pending = delivered.pending;
+        last_scanned = delivered.sequence;
         let Some(LogSubject::Entry(shard, lineage)) = names.parse_log(&delivered.message.subject) else {
             continue;
         };
@@ -308,5 +322,5 @@ pub(crate) async fn scan(
             index.insert(lineage, slot);
         }
     }
-    Ok(counted)
+    Ok(last_scanned)
 }

@@ -1,7 +1,7 @@
-//! Snapshots in the stream: uploaded in parts, then activated by one message.
+//! Stores snapshots in the stream. A snapshot is uploaded in parts and then activated by a single message.
 //!
-//! The previous snapshot stays complete, with the entries behind it, until the next activation. So a
-//! stream that lost its end goes back to a snapshot that it still has.
+//! The previous snapshot and the entries after it are retained until the next activation. A stream that loses
+//! its latest messages therefore falls back to a snapshot that is still complete.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,32 +29,38 @@ use crate::{
     error::ApiError,
 };
 
-/// Size of a part, whatever the server accepts, since its number follows from the length.
+/// Size in bytes of the parts into which snapshots and history chunks are split.
+///
+/// The size does not depend on the server's payload limit, because readers compute the number of parts from
+/// the total length.
 const PART_BYTES: usize = 512 << 10;
 
-/// Parts that are sent or read at once.
+/// Maximum number of parts that are uploaded or downloaded concurrently.
 const PARTS_IN_FLIGHT: usize = 4;
 
-/// Attempts to load or activate a snapshot while other nodes replace it.
+/// Maximum number of attempts to load or activate a snapshot when other chat nodes replace it concurrently.
 const TRIES: usize = 5;
 
-/// Age after which an uploaded snapshot that was not activated is removed.
+/// Age after which an uploaded snapshot is deleted if it was never activated.
 const UPLOAD_AGE: Duration = Duration::from_secs(3_600);
 
-/// The message that activates a snapshot.
+/// The stream message that makes an uploaded snapshot the shard's active snapshot.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Active {
-    /// The last entry that it covers, and the place of that entry in the stream.
+    /// Log index of the last entry that the snapshot covers.
     index: Index,
+    /// Stream sequence number of the last entry that the snapshot covers.
     sequence: u64,
-    /// The place of the last entry that the previous snapshot covers; 0 if there was none. Entries
-    /// before it are removed.
+    /// Stream sequence number of the last entry that the previous snapshot covers, or 0 if there was no
+    /// previous snapshot. Earlier entries are purged.
     oldest: u64,
-    /// Name and length of the snapshot itself.
+    /// Name of the stored object that contains the encoded snapshot.
     object: String,
+    /// Length of the encoded snapshot in bytes.
     bytes: u64,
     chunks: Vec<ChunkRef>,
-    /// Objects that only the previous snapshot refers to. The next one removes them.
+    /// Names of the objects that only the previous snapshot uses. They are deleted when the next snapshot is
+    /// activated.
     obsolete: BTreeSet<String>,
 }
 
@@ -68,17 +74,18 @@ impl Active {
     }
 }
 
-/// The place of the oldest entry that the log keeps after this activation.
-pub(crate) fn oldest_kept(activation: &[u8]) -> Option<u64> {
-    Active::decode(activation).map(|active| active.oldest)
+/// Returns the sequence number of the oldest entry to retain, according to an encoded [`SnapshotManifest`].
+/// Returns `None` if the manifest cannot be decoded.
+pub(crate) fn oldest_kept(manifest: &[u8]) -> Option<u64> {
+    Active::decode(manifest).map(|active| active.oldest)
 }
 
-/// The objects that no snapshot lists.
+/// Tracks uploaded objects that no snapshot references yet.
 #[derive(Default)]
 pub(crate) struct Uploads {
-    /// The chunks that this process has written for its next snapshots.
+    /// The history chunks that this process has uploaded for its upcoming snapshots.
     own: Mutex<BTreeSet<(ShardId, ChunkRef)>>,
-    /// When it last removed the forgotten uploads of each shard.
+    /// Time when this process last deleted abandoned uploads, for each shard.
     swept: Mutex<BTreeMap<ShardId, Instant>>,
 }
 
@@ -87,14 +94,20 @@ impl Uploads {
         self.own.lock().expect("no thread panics while it holds the set")
     }
 
+    /// Returns whether the shard's abandoned uploads are due for deletion. If so, records the current time as
+    /// the last cleanup.
     fn is_sweep_due(&self, shard: ShardId) -> bool {
-        let mut swept = self.swept.lock().expect("no thread panics while it holds the times");
-        swept.retain(|_, at| at.elapsed() < UPLOAD_AGE);
-        !swept.contains_key(&shard) && swept.insert(shard, Instant::now()).is_none()
+        let mut last_cleanup = self.swept.lock().expect("no thread panics while it holds the times");
+        last_cleanup.retain(|_, at| at.elapsed() < UPLOAD_AGE);
+        let is_due = !last_cleanup.contains_key(&shard);
+        if is_due {
+            last_cleanup.insert(shard, Instant::now());
+        }
+        is_due
     }
 }
 
-/// Access to the snapshots of one shard.
+/// Reads and writes the snapshots and history chunks of one shard.
 pub(crate) struct Shard<'a> {
     pub(crate) connections: &'a Connections,
     pub(crate) connection: &'a Connection,
@@ -111,12 +124,12 @@ pub(crate) async fn save(
     let unavailable =
         |error: &StoreError| SnapshotError::Store { place: place.clone(), reason: error.to_string() };
     let Verified { connection, .. } = connections.verified().map_err(|error| unavailable(&error))?;
-    let of_shard = Shard { connections, connection: &connection, shard };
-    let own = uploads.own().clone();
-    match of_shard.save(new, &own).await {
+    let shard_snapshots = Shard { connections, connection: &connection, shard };
+    let pending_chunks = uploads.own().clone();
+    match shard_snapshots.save(new, &pending_chunks).await {
         Ok((snapshot, active)) => {
             uploads.own().retain(|(of, _)| *of != shard);
-            if let Err(error) = of_shard.remove_obsolete(&active, uploads.is_sweep_due(shard)).await {
+            if let Err(error) = shard_snapshots.remove_obsolete(&active, uploads.is_sweep_due(shard)).await {
                 tracing::warn!(%error, "obsolete parts of the log remain in the stream until the next snapshot");
             }
             Ok(snapshot)
@@ -138,7 +151,7 @@ impl From<ApiError> for SaveError {
     }
 }
 
-/// An activated snapshot.
+/// The manifests of a newly activated snapshot and of the snapshot that it replaced.
 struct Activated {
     new: Active,
     previous: Option<Active>,
@@ -154,7 +167,7 @@ impl Shard<'_> {
     async fn save(
         &self,
         new: &NewSnapshot,
-        own: &BTreeSet<(ShardId, ChunkRef)>,
+        pending_chunks: &BTreeSet<(ShardId, ChunkRef)>,
     ) -> Result<(Snapshot, Activated), SaveError> {
         let (shard, given) = (self.shard, new.meta.index);
         let mut has_made_space = false;
@@ -185,7 +198,8 @@ impl Shard<'_> {
                     }));
                 }
             };
-            let (active, snapshot) = match self.upload(new, previous.as_ref(), sequence, own).await {
+            let (active, snapshot) = match self.upload(new, previous.as_ref(), sequence, pending_chunks).await
+            {
                 Err(SaveError::Api(error)) if error.is_full() && !has_made_space => {
                     has_made_space = true;
                     if let Some(active) = &previous {
@@ -204,23 +218,27 @@ impl Shard<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(SaveError::Api(ApiError::NoAnswer("the snapshots are replaced all the time".to_owned())))
+        Err(SaveError::Api(ApiError::NoAnswer("other chat nodes keep replacing the snapshot".to_owned())))
     }
 
-    /// Uploads what the stream does not have yet.
+    /// Uploads the snapshot and those of its history chunks that the stream does not contain yet. Does not
+    /// activate the snapshot.
     async fn upload(
         &self,
         new: &NewSnapshot,
         previous: Option<&Active>,
         sequence: u64,
-        own: &BTreeSet<(ShardId, ChunkRef)>,
+        pending_chunks: &BTreeSet<(ShardId, ChunkRef)>,
     ) -> Result<(Active, Snapshot), SaveError> {
         let present = previous.map(Active::objects).unwrap_or_default();
         let mut chunks = new.kept_chunks.clone();
-        // Any other object that exists may be obsolete, and about to be removed.
+        // A chunk that the previous snapshot does not use must have been uploaded by this process. Any other
+        // existing object may be obsolete and about to be deleted.
         for chunk in chunks.iter().filter(|chunk| !present.contains(&chunk.name())) {
             let end = chunk.bytes.saturating_sub(1)..chunk.bytes;
-            if !own.contains(&(self.shard, *chunk)) || self.load_object(&chunk.name(), end).await?.is_none() {
+            if !pending_chunks.contains(&(self.shard, *chunk))
+                || self.load_object(&chunk.name(), end).await?.is_none()
+            {
                 return Err(SaveError::Snapshot(SnapshotError::UnknownChunk { file: chunk.name() }));
             }
         }
@@ -253,7 +271,10 @@ impl Shard<'_> {
         Ok((active, Snapshot { meta: new.meta, state: Vec::new(), chunks, place: new.place.clone() }))
     }
 
-    /// An interrupted restore may have uploaded it before, and the stream keeps every message of a subject.
+    /// Uploads a history chunk and removes older copies of its parts.
+    ///
+    /// An interrupted restore may have uploaded the same chunk before, and the stream keeps every message of
+    /// a subject.
     pub(crate) async fn upload_chunk(&self, object: &str, bytes: &[u8]) -> Result<(), ApiError> {
         self.upload_object(object, bytes).await?;
         let names = &self.connections.names;
@@ -275,13 +296,13 @@ impl Shard<'_> {
         stream::iter(parts).buffered(PARTS_IN_FLIGHT).try_collect().await
     }
 
-    /// Removes the entries and objects that no kept snapshot needs.
-    async fn remove_obsolete(&self, activated: &Activated, is_sweep_due: bool) -> Result<(), ApiError> {
+    /// Purges the entries and objects that neither the new nor the previous snapshot needs.
+    async fn remove_obsolete(&self, activated: &Activated, include_abandoned: bool) -> Result<(), ApiError> {
         let Activated { new, previous } = activated;
         let (connection, names) = (self.connection, &self.connections.names);
         let mut obsolete = previous.as_ref().map(|previous| previous.obsolete.clone()).unwrap_or_default();
         let needed = &new.objects() | &new.obsolete;
-        if is_sweep_due {
+        if include_abandoned {
             obsolete.extend(self.forgotten_uploads(&needed).await?);
         }
         for object in obsolete.difference(&needed) {
@@ -291,11 +312,11 @@ impl Shard<'_> {
             let entries = names.entries(self.shard);
             connection.purge(&names.stream, &entries, Removed::Before(new.oldest)).await?;
         }
-        // The message of the previous snapshot stays.
+        // Keep the manifest of the previous snapshot as well.
         connection.purge(&names.stream, &names.snapshot(self.shard), Removed::AllButLast(2)).await
     }
 
-    /// Removes the entries that the active snapshot covers.
+    /// Purges the log entries that the active snapshot covers, except for the last covered entry.
     async fn remove_covered(&self, active: &Active) -> Result<(), ApiError> {
         let (connection, names) = (self.connection, &self.connections.names);
         let removed = Removed::Before(active.sequence);
@@ -304,25 +325,26 @@ impl Shard<'_> {
         Ok(())
     }
 
-    /// Objects of snapshots whose upload was interrupted long ago.
+    /// Returns the names of the objects that are not in `needed` and are older than [`ABANDONED_UPLOAD_AGE`].
+    /// Interrupted uploads leave such objects behind.
     async fn forgotten_uploads(&self, needed: &BTreeSet<String>) -> Result<Vec<String>, ApiError> {
         let (connection, names) = (self.connection, &self.connections.names);
         let subjects = connection.subjects(&names.stream, &names.objects(self.shard)).await?;
         let objects: BTreeMap<_, _> =
             subjects.iter().filter_map(|subject| Some((subject.rsplit('.').nth(1)?, subject))).collect();
-        let mut forgotten = Vec::new();
+        let mut abandoned = Vec::new();
         for (object, subject) in objects.into_iter().filter(|(object, _)| !needed.contains(*object)) {
             let Some(part) = connection.last(&names.stream, subject).await? else { continue };
             let age = SystemTime::now().duration_since(part.time.into()).unwrap_or_default();
             if age > UPLOAD_AGE {
-                forgotten.push(object.to_owned());
+                abandoned.push(object.to_owned());
             }
         }
-        Ok(forgotten)
+        Ok(abandoned)
     }
 }
 
-/// The numbers of the parts that have these bytes of an object.
+/// Returns the numbers of the parts that contain the given byte range of an object.
 fn parts(bytes: &Range<u64>) -> Range<usize> {
     offset(bytes.start) / PART_BYTES..offset(bytes.end).div_ceil(PART_BYTES)
 }
@@ -331,45 +353,48 @@ fn offset(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// A loaded snapshot with the chunks that a start needs, and the place of its last entry in the stream.
+/// A snapshot loaded from the stream, with the history chunks that are needed at startup.
 pub(crate) struct Loaded {
     pub(crate) snapshot: Snapshot,
     pub(crate) chunks: Vec<Vec<u8>>,
+    /// Stream sequence number of the last entry that the snapshot covers.
     pub(crate) sequence: u64,
 }
 
-/// Makes space in a full stream without new snapshots: removes the entries that the active ones cover,
-/// instead of those that the previous ones cover. A node that lags then finds its entries missing, and
-/// starts again with the snapshots. That is better than a room that nobody can write to.
+/// Frees space in a full stream by purging the entries that each shard's active snapshot covers.
+///
+/// Normally, entries are purged only up to the previous snapshot. After this purge, a lagging chat node may
+/// find entries missing and restart from the snapshots. That is preferable to a room that accepts no writes.
 pub(crate) async fn remove_covered(
     connections: &Connections,
     connection: &Connection,
 ) -> Result<(), ApiError> {
     for shard in connections.options.all_shards() {
-        let of_shard = Shard { connections, connection, shard };
-        let Some((active, _)) = of_shard.active().await? else { continue };
+        let shard_snapshots = Shard { connections, connection, shard };
+        let Some((active, _)) = shard_snapshots.active().await? else { continue };
         let oldest = connections.with_index(shard, |index| index.get(index.first())).flatten();
         if oldest.is_some_and(|oldest| oldest.sequence < active.sequence) {
-            of_shard.remove_covered(&active).await?;
+            shard_snapshots.remove_covered(&active).await?;
         }
     }
     Ok(())
 }
 
-/// Loads a shard's active snapshot.
+/// Loads the shard's active snapshot. Returns `None` if the shard has no snapshot.
 pub(crate) async fn load(
     connections: &Connections,
     connection: &Connection,
     shard: ShardId,
 ) -> Result<Option<Loaded>, StoreError> {
-    let of_shard = Shard { connections, connection, shard };
+    let shard_snapshots = Shard { connections, connection, shard };
     let failed = |error| connections.failed(connection, error);
     let mut damage = "";
     for _ in 0..TRIES {
-        let Some((active, _)) = of_shard.active().await.map_err(failed)? else { return Ok(None) };
-        match of_shard.load(&active).await.map_err(failed)? {
+        let Some((active, _)) = shard_snapshots.active().await.map_err(failed)? else { return Ok(None) };
+        match shard_snapshots.load(&active).await.map_err(failed)? {
             Ok(loaded) => return Ok(Some(loaded)),
-            // The snapshot was replaced meanwhile, or is damaged. The next attempt shows which.
+            // The snapshot was either replaced concurrently or is corrupt. A retry succeeds only in the first
+            // case.
             Err(what) => damage = what,
         }
     }
@@ -426,7 +451,8 @@ impl Shard<'_> {
     }
 }
 
-/// The last entry that a shard's active snapshot covers.
+/// Returns the index of the last entry that the shard's active snapshot covers, or `None` if there is no
+/// snapshot.
 pub(crate) async fn active_index(
     connections: &Connections,
     connection: &Connection,

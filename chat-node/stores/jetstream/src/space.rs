@@ -1,7 +1,7 @@
-//! Finds out whether the stream has space for appends.
+//! Tracks whether the stream has enough free space for appends.
 //!
-//! Snapshots make space, but need some first. So the log counts as full a while before a limit is
-//! reached, and appends are refused a little later.
+//! Snapshots free space, but first need space for their own upload. The log is therefore reported as full
+//! before a storage limit is reached, and appends are rejected slightly later.
 
 use std::{
     collections::BTreeMap,
@@ -14,41 +14,46 @@ use serde_json::json;
 
 use crate::{api::Removed, connection::Connection, error::ApiError, names::Names};
 
-/// A limit has this many parts.
+/// Denominator of the free-space thresholds, which are expressed in 32nds of a storage limit.
 const PARTS: i64 = 32;
-/// Parts that are free when the log counts as full, when it has space again, and when appends are refused.
+/// Free space below which the log is reported as full, in 32nds of the storage limit.
 const LOW: i64 = 4;
+/// Free space at which a full log is reported as having space again, in 32nds of the storage limit.
 const ENOUGH: i64 = 6;
+/// Space that is reserved for snapshots and unavailable to appends, in 32nds of the storage limit.
 const RESERVED: i64 = 2;
-/// A log that counts as full appends only what is essential, such as the removal of messages. That must still be
-/// possible after fast writers have reached the reserve.
+/// Space that is reserved for snapshots while the log is reported as full, in 32nds of the storage limit.
+///
+/// A full log accepts only essential entries, such as message deletions. The smaller reserve leaves room for
+/// them after fast writers have reached the normal reserve.
 const RESERVED_WHEN_LOW: i64 = 1;
 
-/// Bytes that a message takes besides its payload, roughly.
+/// Approximate storage overhead of a message in bytes, in addition to its payload.
 const MESSAGE_BYTES: usize = 100;
 
-/// Bytes that an upload takes besides the state and the chunks, at most.
+/// Maximum storage overhead of a snapshot upload in bytes, in addition to the state and the history chunks.
 const UPLOAD_BYTES: usize = 16 << 10;
 
-/// Size of the message that finds out whether the servers accept appends again.
+/// Size in bytes of the probe message that tests whether the servers accept appends again.
 const PROBE_BYTES: usize = 64 << 10;
 
 pub(crate) struct Space {
-    /// Bytes of entries until appends are refused: as of the last heartbeat, less what was read since.
+    /// Estimated number of bytes that can still be appended. Measured at each heartbeat, and reduced for
+    /// every entry read since then.
     left: AtomicI64,
-    /// Bytes that were free at the last heartbeat, with the reserve.
+    /// Number of free bytes at the last heartbeat, including the space reserved for snapshots.
     free: AtomicI64,
     is_low: AtomicBool,
-    /// An append was refused since the last successful probe.
+    /// Whether the servers have rejected an append for lack of space since the last successful probe write.
     was_refused: AtomicBool,
 }
 
-/// Usage and limits of an account. Negative limits do not exist.
+/// Storage usage and limits of a NATS account. A negative limit means unlimited.
 #[derive(Deserialize)]
 struct Account {
     #[serde(flatten)]
     all: Usage,
-    /// The limits of streams by their number of replicas.
+    /// Usage and limits for each replication tier, keyed by names such as `R1` and `R3`.
     #[serde(default)]
     tiers: BTreeMap<String, Usage>,
 }
@@ -83,32 +88,37 @@ impl Default for Space {
 }
 
 impl Space {
-    /// Whether a limit was nearly reached at the last heartbeat.
+    /// Returns whether a storage limit was nearly reached at the last heartbeat.
     pub(crate) fn is_low(&self) -> bool {
         self.is_low.load(Ordering::Relaxed)
     }
 
-    /// Whether appends must leave the rest to snapshots.
+    /// Returns whether all remaining space is reserved for snapshots, so that appends must be rejected.
     pub(crate) fn is_reserved(&self) -> bool {
         self.left.load(Ordering::Relaxed) <= 0
     }
 
-    /// Whether an upload of this size would fit. The parts of one that fails stay, and take the reserve.
+    /// Returns whether an upload of `bytes` bytes fits into the free space.
+    ///
+    /// Callers check this first, because the parts of a failed upload stay in the stream and use up the space
+    /// reserved for snapshots.
     pub(crate) fn has_room_for(&self, bytes: usize) -> bool {
         i64::try_from(bytes + UPLOAD_BYTES).is_ok_and(|bytes| bytes <= self.free.load(Ordering::Relaxed))
     }
 
-    /// Counts an entry that any node has appended.
-    pub(crate) fn entry_was_read(&self, payload: usize) {
-        let bytes = i64::try_from(payload + MESSAGE_BYTES).unwrap_or(i64::MAX);
+    /// Subtracts the size of a newly read entry from the estimated space for appends.
+    pub(crate) fn entry_was_read(&self, payload_bytes: usize) {
+        let bytes = i64::try_from(payload_bytes + MESSAGE_BYTES).unwrap_or(i64::MAX);
         self.left.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Records that an append was refused because something is full.
+    /// Records that the servers rejected an append for lack of space.
     pub(crate) fn append_was_refused(&self) {
         self.was_refused.store(true, Ordering::Relaxed);
     }
 
+    /// Refreshes the free-space estimates from the server, and returns whether the stream is full or nearly
+    /// full.
     pub(crate) async fn is_full(
         &self,
         names: &Names,
@@ -117,7 +127,7 @@ impl Space {
     ) -> Result<bool, ApiError> {
         let account: Account = connection.api("INFO", &json!({})).await?;
         let needed = if self.is_low() { ENOUGH } else { LOW };
-        // A limit of 0 means that there is none, as -1 does.
+        // Both 0 and -1 mean unlimited.
         let limits: Vec<_> = (account.limits(info).chain([(info.state.bytes, info.config.max_bytes)]))
             .filter(|(_, limit)| *limit > 0)
             .collect();
@@ -134,7 +144,7 @@ impl Space {
         if is_low || !self.was_refused.load(Ordering::Relaxed) {
             return Ok(is_low);
         }
-        // The servers or their disks may be full, which they do not tell.
+        // The servers do not report when they or their disks are full, so test with a write.
         match connection.publish(&names.probe(), vec![0; PROBE_BYTES].into(), None).await {
             Ok(_) => {
                 self.was_refused.store(false, Ordering::Relaxed);
@@ -148,7 +158,7 @@ impl Space {
 }
 
 impl Account {
-    /// Used bytes and limits that apply to a stream.
+    /// Returns the used bytes and the limit in bytes for each account limit that applies to the stream.
     fn limits(&self, info: &Info) -> impl Iterator<Item = (u64, i64)> {
         let tier = self.tiers.get(&format!("R{}", info.config.num_replicas));
         let storage = info.config.storage;

@@ -1,4 +1,4 @@
-//! Implements the store of the shared log on top of JetStream.
+//! Implements the shared log's [`Store`] trait for JetStream.
 
 use std::sync::Arc;
 
@@ -38,14 +38,16 @@ pub struct JetStreamStore {
     pub(crate) uploads: Uploads,
 }
 
-/// Attempts to find snapshots and the entries behind them while other nodes replace both.
+/// Maximum number of attempts to load the snapshots and the entries after them when other chat nodes replace
+/// both concurrently.
 const TRIES: usize = 5;
 
-/// Entries that are requested at once.
+/// Maximum number of entries that are fetched concurrently.
 const READS_IN_FLIGHT: usize = 64;
 
 impl JetStreamStore {
-    /// Connects, creates the room's stream if it does not exist, and loads what a node starts with.
+    /// Connects, creates the room's stream if it does not exist, and loads each shard's snapshot and range of
+    /// log indexes.
     pub async fn open(options: Options) -> Result<Opened<Self>, OpenError> {
         let connections = Arc::new(Connections::new(options));
         let (connection, _, stream) = connections.connect(Creation::Create).await?;
@@ -68,33 +70,35 @@ impl JetStreamStore {
     }
 }
 
-/// Loads the snapshots, and finds the entries behind them. Returns `None` if another node has
-/// replaced a snapshot meanwhile.
+/// Loads each shard's snapshot and indexes the entries after it. Returns `None` if another chat node replaced
+/// a snapshot concurrently.
 async fn load(
     connections: &Connections,
     connection: &Connection,
 ) -> Result<Option<(Snapshots, Vec<Extent>)>, OpenError> {
     let mut snapshots = Snapshots::default();
-    let mut places = Vec::new();
+    let mut snapshot_ends = Vec::new();
     for shard in connections.options.all_shards() {
         let loaded = snapshots::load(connections, connection, shard).await?;
-        places.push(loaded.as_ref().map(|loaded| (loaded.snapshot.meta.index, loaded.sequence)));
+        snapshot_ends.push(loaded.as_ref().map(|loaded| (loaded.snapshot.meta.index, loaded.sequence)));
         if let Some(loaded) = loaded {
             snapshots.of.insert(shard, (loaded.snapshot, loaded.chunks));
         }
     }
-    let mut indexes = vec![ShardIndex::default(); places.len()];
-    let counted = scan(connections, connection, &mut indexes).await?;
-    let mut extents = Vec::with_capacity(places.len());
-    for ((shard, place), index) in connections.options.all_shards().zip(places).zip(&mut indexes) {
-        let snapshot = match place {
+    let mut indexes = vec![ShardIndex::default(); snapshot_ends.len()];
+    let last_scanned = scan(connections, connection, &mut indexes).await?;
+    let mut extents = Vec::with_capacity(snapshot_ends.len());
+    for ((shard, snapshot_end), index) in
+        connections.options.all_shards().zip(snapshot_ends).zip(&mut indexes)
+    {
+        let snapshot = match snapshot_end {
             Some((covered, sequence)) if index.anchor(covered, sequence) => covered,
             None if snapshots::active_index(connections, connection, shard).await?.is_none() => Index(0),
             _ => return Ok(None),
         };
         extents.push(Extent { first: index.first(), last: index.last(), snapshot });
     }
-    connections.set_indexes(indexes, counted);
+    connections.set_indexes(indexes, last_scanned);
     Ok(Some((snapshots, extents)))
 }
 
@@ -127,7 +131,7 @@ impl Store for JetStreamStore {
         payload: Arc<[u8]>,
         _: Hint,
     ) -> Result<Index, StoreError> {
-        let Verified { connection, lineage, doubts, .. } = self.connections.verified()?;
+        let Verified { connection, lineage, doubts: invalidation_count, .. } = self.connections.verified()?;
         if self.connections.space.is_reserved() {
             let reason = "the rest of the stream or account is reserved for snapshots".to_owned();
             return Err(StoreError::Refused(Reason::StoreFull, reason));
@@ -148,8 +152,9 @@ impl Store for JetStreamStore {
         tokio::select! {
             biased;
             result = appending => result,
-            // The leader that it was sent to may be gone, and will not answer.
-            () = connection.doubted(doubts) => Err(StoreError::Unavailable(format!(
+            // The stream leader that received the append may have failed, in which case no response will
+            // arrive.
+            () = connection.doubted(invalidation_count) => Err(StoreError::Unavailable(format!(
                 "another NATS server may lead the stream at {}",
                 connection.address
             ))),
@@ -168,14 +173,19 @@ impl Store for JetStreamStore {
     ) -> Result<Vec<StoredEntry>, StoreError> {
         let Verified { connection, .. } = self.connections.verified()?;
         let slots = self.connections.with_index(shard, |index| {
-            let mut sum = 0;
-            let slots = (after.0 + 1..).map_while(|next| Some((Index(next), index.get(Index(next))?)));
-            let fits = slots.take_while(|(_, slot)| {
-                let is_first = sum == 0;
-                sum += slot.bytes as usize;
-                is_first || sum <= bytes
-            });
-            fits.collect::<Vec<_>>()
+            let mut slots = Vec::new();
+            let mut total_bytes = 0;
+            let mut next = Index(after.0 + 1);
+            while let Some(slot) = index.get(next) {
+                let is_first = total_bytes == 0;
+                total_bytes += slot.bytes as usize;
+                if !is_first && total_bytes > bytes {
+                    break;
+                }
+                slots.push((next, slot));
+                next = Index(next.0 + 1);
+            }
+            slots
         });
         let reads = slots.unwrap_or_default().into_iter().map(|(index, slot)| {
             let (connections, connection) = (&self.connections, &connection);
@@ -192,7 +202,7 @@ impl Store for JetStreamStore {
         while let Some(read) = reads.next().await {
             match read {
                 Ok(Some(entry)) => entries.push(entry),
-                // A snapshot has replaced it.
+                // The entry was purged after a snapshot covered it.
                 Ok(None) => break,
                 Err(error) => return Err(self.connections.failed(&connection, error)),
             }

@@ -1,4 +1,4 @@
-//! Creates and checks the stream of a room.
+//! Creates and validates a room's JetStream stream.
 
 use std::time::Duration;
 
@@ -15,23 +15,27 @@ use crate::{
     names::Names,
 };
 
-/// The oldest version with all requests that are used: (major, minor).
+/// Minimum NATS server version, as (major, minor), that supports all requests used by this crate.
 const OLDEST: (u32, u32) = (2, 9);
 
-/// The oldest version for clusters. Earlier ones lose messages when servers are killed, and do not tell
-/// since when a server leads.
+/// Minimum NATS server version in a cluster, as (major, minor).
+///
+/// Earlier versions lose messages when servers are killed, and do not report when the stream's leader was
+/// elected.
 const OLDEST_CLUSTER: (u32, u32) = (2, 12);
 
-/// Largest message that a server must accept: the size limit of an append, and the server's default.
+/// Payload size in bytes that the server must accept. It equals both the size limit of an append and the
+/// server's default `max_payload`.
 const NEEDED_PAYLOAD: usize = 1 << 20;
 
-/// Number of replicas where the cluster allows them.
+/// Default number of stream replicas, used if the NATS cluster is large enough.
 const REPLICAS: usize = 3;
 
-/// The room's stream, as its leader described it.
+/// The configuration and state of the room's stream, as reported by the stream's leader.
 pub(crate) struct Stream {
     pub(crate) info: Info,
-    /// Changes when another process leads the stream, since that may have lost its end.
+    /// Identifies the server process that leads the stream. A change means that the latest messages may have
+    /// been lost.
     pub(crate) term: String,
 }
 
@@ -40,16 +44,20 @@ impl Stream {
         Self { term: term(&info, connection), info }
     }
 
-    /// Whether the term stays the same when the server restarts that has the stream. A cluster elects no
-    /// leader for a single replica, and so does not tell since when it leads.
+    /// Returns whether the stream's server can restart without changing [`Self::leader_term`].
+    ///
+    /// This is the case for a single-replica stream in a cluster. No leader is elected for it, so no election
+    /// time is reported.
     pub(crate) fn hides_restarts(&self, connection: &Connection) -> bool {
         self.info.config.num_replicas == 1 && connection.server().cluster.is_some()
     }
 
-    /// The durability of an acknowledged entry, and what it does not cover.
+    /// Returns the durability of acknowledged entries, and a warning that describes how they can still be
+    /// lost.
     pub(crate) fn durability(&self, flushes_always: bool) -> (Durability, Option<String>) {
         let Config { storage, num_replicas, ref persist_mode, .. } = self.info.config;
-        // Such a stream is acknowledged before it is written, whatever the servers are set to.
+        // In async persistence mode, messages are acknowledged before they are written, regardless of the
+        // servers' `sync_interval`.
         let flushes_always = flushes_always && *persist_mode != Some(PersistenceMode::Async);
         let caveat = |text: &str| Some(text.to_owned());
         match (storage, num_replicas, flushes_always) {
@@ -83,7 +91,8 @@ impl Stream {
     }
 }
 
-/// Identifies the process that leads the stream, as exactly as the servers tell.
+/// Returns a string that identifies the server process leading the stream. In a cluster, it includes the time
+/// of the leader's election.
 pub(crate) fn term(info: &Info, connection: &Connection) -> String {
     let created = info.created.unix_timestamp_nanos();
     match info.cluster.as_ref().and_then(|cluster| Some((cluster, cluster.leader.as_ref()?))) {
@@ -95,16 +104,16 @@ pub(crate) fn term(info: &Info, connection: &Connection) -> String {
     }
 }
 
-/// Checks the server, then finds or creates the stream.
+/// Checks that the server is supported, then looks up or creates the room's stream.
 pub(crate) async fn open(
     connection: &Connection,
     names: &Names,
     options: &Options,
-    creation: Creation,
+    if_missing: Creation,
 ) -> Result<Stream, OpenError> {
     check_server(connection)?;
     let info = match connection.stream_info(&names.stream).await {
-        Err(error) if error.has_code(ApiError::STREAM_NOT_FOUND) && creation == Creation::Create => {
+        Err(error) if error.has_code(ApiError::STREAM_NOT_FOUND) && if_missing == Creation::Create => {
             create(connection, names, options).await?
         }
         Err(error) if error.has_code(ApiError::STREAM_NOT_FOUND) => {
@@ -123,7 +132,7 @@ pub(crate) async fn open(
             names.stream, connection.address
         )));
     }
-    let info = if creation == Creation::Create {
+    let info = if if_missing == Creation::Create {
         adapt_replicas(connection, info, options.replicas).await
     } else {
         info
@@ -134,14 +143,14 @@ pub(crate) async fn open(
 fn check_server(connection: &Connection) -> Result<(), OpenError> {
     let (server, address) = (connection.server(), &connection.address);
     let mut version = server.version.split('.').map_while(|part| part.parse::<u32>().ok());
-    let (oldest, cluster) =
+    let (minimum, cluster) =
         if server.cluster.is_some() { (OLDEST_CLUSTER, " in a cluster") } else { (OLDEST, "") };
     if let (Some(major), Some(minor)) = (version.next(), version.next())
-        && (major, minor) < oldest
+        && (major, minor) < minimum
     {
         return Err(OpenError::Unusable(format!(
             "the NATS server at {address} has version {}, which is too old: at least {}.{} is required{cluster}",
-            server.version, oldest.0, oldest.1
+            server.version, minimum.0, minimum.1
         )));
     }
     if connection.max_payload() < NEEDED_PAYLOAD {
@@ -154,9 +163,10 @@ fn check_server(connection: &Connection) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Explains the failure of the first requests, which depends on the configuration.
+/// Converts the error of a request during connection setup into an [`OpenError`] that points to the likely
+/// misconfiguration.
 pub(crate) fn explain(error: ApiError, connection: &Connection) -> OpenError {
-    /// JetStream is not enabled on the server, or not for the account.
+    /// JetStream error codes that mean JetStream is disabled on the server or for the account.
     const NOT_ENABLED: [u64; 2] = [10_076, 10_039];
     let address = &connection.address;
     match &error {
@@ -168,7 +178,7 @@ pub(crate) fn explain(error: ApiError, connection: &Connection) -> OpenError {
             "JetStream is not enabled for the account of this user at {address}. Set jetstream: enabled in the account"
         )),
         ApiError::Denied(reason) => OpenError::Unavailable(format!(
-            "the NATS servers at {address} refuse a request: {reason}. docs/jetstream.md lists the permissions"
+            "the NATS servers at {address} rejected a request: {reason}. docs/jetstream.md lists the permissions"
         )),
         _ => error.at(address).into(),
     }
@@ -181,7 +191,7 @@ async fn create(connection: &Connection, names: &Names, options: &Options) -> Re
         subjects: vec![names.stored()],
         retention: RetentionPolicy::Limits,
         storage: StorageType::File,
-        // Without it, a full stream would drop its oldest messages.
+        // With the default policy, a full stream would drop its oldest messages.
         discard: DiscardPolicy::New,
         num_replicas: options.replicas.map_or(REPLICAS, usize::from),
         max_messages: -1,
@@ -189,12 +199,13 @@ async fn create(connection: &Connection, names: &Names, options: &Options) -> Re
         max_messages_per_subject: -1,
         max_consumers: -1,
         allow_direct: true,
-        // No message has an id to recognise duplicates by.
+        // Messages carry no deduplication ID, so the window can be short.
         duplicate_window: Duration::from_secs(1),
         ..Config::default()
     };
     let created = match connection.create_stream(&config).await {
-        // There is no cluster, or it is smaller at the moment. A later start adds the replicas.
+        // There is no cluster, or it currently has too few servers. The replicas are added when a chat node
+        // starts later.
         Err(ApiError::JetStream { .. }) if options.replicas.is_none() => {
             config.num_replicas = 1;
             connection.create_stream(&config).await
@@ -206,7 +217,7 @@ async fn create(connection: &Connection, names: &Names, options: &Options) -> Re
             tracing::info!("created the stream {} with {} replicas", names.stream, config.num_replicas);
             Ok(info)
         }
-        // Another node may have created it meanwhile, with other replicas.
+        // Another chat node may have created the stream concurrently, with a different number of replicas.
         Err(error) => match connection.stream_info(&names.stream).await {
             Ok(info) => Ok(info),
             Err(_) => Err(cannot_create(error, connection, &config)),
@@ -225,17 +236,17 @@ fn cannot_create(error: ApiError, connection: &Connection, config: &Config) -> O
     }
 }
 
-/// The reason why a stream is unusable for the log, if it is.
+/// Returns why the stream's configuration is unsuitable for the log, or `None` if it is suitable.
 fn problem(config: &Config, names: &Names) -> Option<String> {
     if config.subjects != [names.stored()] {
         return Some(format!(
-            "it stores the subjects {:?} instead of {:?}, so another program uses it. Name another room, or delete the \
+            "it stores the subjects {:?} instead of {:?}, so another program uses it. Use another room name, or delete the \
              stream",
             config.subjects,
             names.stored()
         ));
     }
-    let loses = if config.discard != DiscardPolicy::New {
+    let reason = if config.discard != DiscardPolicy::New {
         "it discards old messages when it is full. Set its discard policy to new"
     } else if config.retention != RetentionPolicy::Limits {
         "it removes messages once they were read. Its retention must be limits"
@@ -248,31 +259,32 @@ fn problem(config: &Config, names: &Names) -> Option<String> {
     } else if config.no_ack {
         "it does not acknowledge messages. Set its no_ack to false"
     } else if config.deny_purge || config.sealed {
-        "it does not allow to remove old entries. Create it without deny_purge, and not sealed"
+        "it does not allow removing old entries. Create it without deny_purge, and do not seal it"
     } else if config.mirror.is_some() || config.sources.is_some() {
         "it copies another stream. Use the original"
     } else {
         return None;
     };
-    Some(loses.to_owned())
+    Some(reason.to_owned())
 }
 
-/// Changes the number of replicas of an existing stream to the configured one. If none is configured,
-/// only adds replicas.
+/// Updates the stream to the configured number of replicas, and returns the resulting stream info.
+///
+/// If no number is configured, replicas are only ever added, up to [`DEFAULT_REPLICAS`].
 async fn adapt_replicas(connection: &Connection, info: Info, configured: Option<u16>) -> Info {
-    let present = info.config.num_replicas;
-    let wanted = configured.map_or(REPLICAS.max(present), usize::from);
-    if wanted == present || (configured.is_none() && connection.server().cluster.is_none()) {
+    let current = info.config.num_replicas;
+    let wanted = configured.map_or(REPLICAS.max(current), usize::from);
+    if wanted == current || (configured.is_none() && connection.server().cluster.is_none()) {
         return info;
     }
     let config = Config { num_replicas: wanted, ..info.config.clone() };
     match connection.update_stream(&config).await {
         Ok(changed) => {
-            tracing::info!("changed the replicas of the stream {} from {present} to {wanted}", config.name);
+            tracing::info!("changed the replicas of the stream {} from {current} to {wanted}", config.name);
             changed
         }
         Err(error) => {
-            tracing::warn!(%error, "the stream {} keeps {present} replicas instead of {wanted}", config.name);
+            tracing::warn!(%error, "the stream {} keeps {current} replicas instead of {wanted}", config.name);
             info
         }
     }

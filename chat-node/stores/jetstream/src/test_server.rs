@@ -1,5 +1,4 @@
-//! Real servers on this host, for tests: a single one, or a cluster. They can be killed, and restarted
-//! with the same data.
+//! Runs a local NATS server or cluster for tests. The servers can be killed and restarted with the same data.
 
 use std::{
     fmt::Write as _,
@@ -24,31 +23,32 @@ use crate::{JetStreamStore, Options, names::Names};
 mod contents;
 mod program;
 
-/// The room of [`TestServer::options`].
+/// Name of the room that [`TestServer::options`] configures.
 const ROOM: &str = "lounge";
 
-/// Servers with their own data directories. Dropping this value removes both.
+/// One or more NATS server processes with temporary data directories. Dropping this value kills the processes
+/// and deletes the directories.
 pub struct TestServer {
-    // First, so that they end before their directory is removed.
+    // Declared first, so that the processes are killed before their directory is deleted.
     members: Vec<Member>,
     directory: TempDir,
     program: PathBuf,
-    /// Text at the end of each server's configuration.
+    /// Extra configuration that is appended to each server's configuration file.
     settings: String,
     admin: Admin,
     flushes_always: bool,
     is_first_isolated: bool,
 }
 
-/// How the test itself signs in.
+/// The credentials that a test uses for its own administrative requests to the servers.
 #[derive(Clone, Debug)]
 pub enum Admin {
-    /// The servers require nothing.
+    /// The servers require no authentication.
     Anybody,
-    /// As the user `admin` with the password `admin`.
+    /// Authenticates as the user `admin` with the password `admin`.
     Password,
     Token(&'static str),
-    /// With the content of a credentials file.
+    /// Authenticates with the given content of a NATS credentials file.
     Credentials(String),
 }
 
@@ -75,7 +75,7 @@ impl TestServer {
         Self::start_with("", Admin::Anybody)
     }
 
-    /// Starts a server with more settings.
+    /// Starts a single server with `settings` appended to its configuration file.
     pub fn start_with(settings: &str, admin: Admin) -> Self {
         Self::start_members(1, false, settings, admin)
     }
@@ -85,18 +85,19 @@ impl TestServer {
         Self::start_members(3, false, "", Admin::Anybody)
     }
 
-    /// Starts so many servers that may flush every message before they acknowledge it. They must be of
-    /// version 2.10 or newer.
-    pub fn start_flushing(members: usize, flushes_always: bool) -> Self {
-        Self::start_members(members, flushes_always, "", Admin::Anybody)
+    /// Starts `server_count` servers, which must be version 2.10 or newer. If `flushes_always` is set, they
+    /// fsync every message before acknowledging it.
+    pub fn start_flushing(server_count: usize, flushes_always: bool) -> Self {
+        Self::start_members(server_count, flushes_always, "", Admin::Anybody)
     }
 
-    /// The same with another program, whose servers always flush.
-    pub fn start_flushing_from(program: &Path, members: usize) -> Self {
-        Self::start_on(program, reserve_all(members), true, "", Admin::Anybody)
+    /// Starts `server_count` servers from the given `nats-server` binary. They fsync every message before
+    /// acknowledging it.
+    pub fn start_flushing_from(binary: &Path, server_count: usize) -> Self {
+        Self::start_on(binary, reserve_all(server_count), true, "", Admin::Anybody)
     }
 
-    /// Starts a server at this address.
+    /// Starts a single server that listens on `address`.
     pub fn start_at(address: SocketAddr) -> Self {
         Self::start_on(program::path(), vec![address], false, "", Admin::Anybody)
     }
@@ -132,8 +133,10 @@ impl TestServer {
         server
     }
 
-    /// Waits until the cluster can place a replica on every server. A new cluster answers as soon as it has a leader,
-    /// which may not know the other servers yet. A room that started then would get a stream with one replica.
+    /// Waits until the cluster can place a stream replica on every server.
+    ///
+    /// A new cluster responds as soon as it has a leader, which may not know the other servers yet. A room
+    /// created at that point would get a stream with only one replica.
     fn wait_until_all_can_store(&self) {
         const PROBE: &str = "probe";
         let num_replicas = self.members.len();
@@ -144,7 +147,7 @@ impl TestServer {
                 .ok()
         });
         self.admin(|context| async move {
-            // An earlier attempt may have deleted it without an answer in time.
+            // An earlier attempt may have deleted the stream and then timed out.
             drop(context.delete_stream(PROBE).await);
             context.query_account().await.ok().filter(|account| account.streams == 0)
         });
@@ -154,7 +157,8 @@ impl TestServer {
         self.members.iter().map(|member| member.address).collect()
     }
 
-    /// Waits until all servers have caught up with the room's stream, so that it survives the loss of any one.
+    /// Waits until all replicas of the room's stream are up to date, so that the stream survives the loss of
+    /// any one server.
     pub fn wait_until_replicated(&self) {
         let followers = self.members.len() - 1;
         self.admin(|context| async move {
@@ -164,18 +168,19 @@ impl TestServer {
         });
     }
 
-    /// Replaces a file atomically, as a mounted Secret is updated.
+    /// Atomically replaces a file in the servers' directory, as Kubernetes does for a mounted Secret. Returns
+    /// the file's path.
     pub fn write(&self, name: &str, text: &str) -> PathBuf {
         replace_file(self.directory.path().join(name), text)
     }
 
-    /// Options of the room `lounge`.
+    /// Returns store options for the test room `lounge` on these servers.
     pub fn options(&self, shards: u16) -> Options {
         let options = Options::new(self.files(), None, ROOM.to_owned(), shards, None);
         Options { connect_within: PATIENCE, answer_within: PATIENCE, ..options }
     }
 
-    /// Restarts the servers with other settings.
+    /// Restarts the servers with new extra configuration and administrator credentials.
     pub fn restart_with(&mut self, settings: &str, admin: Admin) {
         self.kill();
         settings.clone_into(&mut self.settings);
@@ -217,22 +222,22 @@ impl TestServer {
         self.directory.path().join(number.to_string())
     }
 
-    /// Kills the server that leads the room's stream, and waits until another one leads.
+    /// Kills the server that leads the room's stream, and waits until another server is elected.
     pub fn kill_leader(&mut self) {
         let killed = self.leader();
         self.members[number(&killed)].kill();
         until("another server leads the stream", || self.leader() != killed);
     }
 
-    /// Restarts the server that leads the room's stream, which may be the only one that has it.
+    /// Kills and restarts the server that leads the room's stream. That server may hold the only replica.
     pub fn restart_leader(&mut self) {
         let leader = self.leader();
         self.members[number(&leader)].kill();
         self.run();
     }
 
-    /// Pauses all servers but the one that leads the room's stream, so that no message is replicated.
-    /// Returns the leader's address.
+    /// Pauses all servers except the stream's leader, so that no message can be replicated. Returns the
+    /// leader's address.
     pub fn pause_followers(&self) -> SocketAddr {
         let leader = number(&self.leader());
         for (_, follower) in self.members.iter().enumerate().filter(|(number, _)| *number != leader) {
@@ -241,18 +246,19 @@ impl TestServer {
         self.members[leader].address
     }
 
-    /// Ends [`Self::pause_followers`].
+    /// Resumes the servers that [`Self::pause_followers`] paused.
     pub fn resume_followers(&self) {
         for member in &self.members {
             member.signal(Signal::CONT);
         }
     }
 
-    /// Cuts the first server off from the others, which continue without it. It still accepts clients.
+    /// Partitions the first server from the rest of the cluster. The first server still accepts client
+    /// connections.
     pub fn isolate_first(&mut self) {
         for member in &mut self.members[1..] {
             member.kill();
-            // The first server tries to reach the others where they were before.
+            // Move to a new route address, which the first server does not know.
             member.route = harness::reserve();
         }
         self.is_first_isolated = true;
@@ -261,7 +267,7 @@ impl TestServer {
         }
     }
 
-    /// The name of the server that leads the room's stream.
+    /// Returns the name of the server that leads the room's stream.
     fn leader(&self) -> String {
         self.admin(|context| async move {
             let stream = context.get_stream(Names::new(ROOM).stream).await.ok()?;
@@ -282,7 +288,7 @@ impl TestServer {
         });
     }
 
-    /// Bytes of the room's stream.
+    /// Returns the size of the room's stream in bytes.
     pub fn stream_bytes(&self) -> u64 {
         self.admin(|context| async move {
             let stream = context.get_stream(Names::new(ROOM).stream).await.ok()?;
@@ -290,7 +296,7 @@ impl TestServer {
         })
     }
 
-    /// Repeats a request of the test itself until it succeeds.
+    /// Runs `request` with administrator credentials, retrying until it returns `Some`. Panics on timeout.
     pub fn admin<T, F: Future<Output = Option<T>>>(&self, request: impl Fn(jetstream::Context) -> F) -> T {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let answer = Deadline::after(PATIENCE).until("the servers answer", || {
@@ -299,7 +305,7 @@ impl TestServer {
                     self.members.iter().map(|member| format!("nats://{}", member.address)).collect();
                 let client = self.admin.options().connect(&urls[..]).await.ok()?;
                 let mut context = jetstream::new(client);
-                // A leader that is gone does not answer.
+                // Use a short timeout, because a request to a failed leader gets no response.
                 context.set_timeout(Duration::from_secs(1));
                 request(context).await
             })
@@ -309,7 +315,7 @@ impl TestServer {
     }
 }
 
-/// In a cluster, address, data and process are those of the first server.
+/// For a cluster, the address, data directory and process ID refer to the first server.
 impl StoreServer for TestServer {
     fn address(&self) -> SocketAddr {
         self.members[0].address
@@ -353,7 +359,7 @@ impl StoreServer for TestServer {
     }
 
     fn fill(&self, bytes: u64) -> bool {
-        // The last eighth is for snapshots.
+        // The store reserves the last eighth of the limit for snapshots.
         let limit = (self.stream_bytes() + bytes) * 8 / 7;
         let limit = i64::try_from(limit).expect("a small stream");
         self.edit_stream(|config| config.max_bytes = limit);
@@ -393,7 +399,7 @@ fn reserve_all(count: usize) -> Vec<SocketAddr> {
     (0..count).map(|_| harness::reserve()).collect()
 }
 
-/// The number of the server with this name.
+/// Returns the index of the server with the given name, for example 2 for `n2`.
 fn number(name: &str) -> usize {
     name.strip_prefix('n').and_then(|number| number.parse().ok()).expect("a name from here")
 }

@@ -1,8 +1,8 @@
-//! The contents of the room's stream as text, which a server of any version can load.
+//! Dumps and restores the room's stream in a text format that works with any server version.
 //!
-//! The first line has the stream's configuration. Each other line has a message: its sequence, its
-//! subject and its payload. The sequences are kept, since messages name those of others. The times
-//! are not: a server stamps every message itself.
+//! The first line contains the stream's configuration. Each further line contains one message: its sequence
+//! number, subject and payload. Sequence numbers are preserved, because messages refer to each other by them.
+//! Timestamps are not preserved, because the server assigns them.
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,7 @@ use super::{ROOM, TestServer};
 use crate::names::Names;
 
 impl TestServer {
-    /// The sequence of the last message with this subject; 0 if there is none.
+    /// Returns the sequence number of the last message with the given subject, or 0 if there is none.
     pub fn last_sequence(&self, subject: &str) -> u64 {
         self.admin(|context| async move {
             let stream = context.get_stream(Names::new(ROOM).stream).await.ok()?;
@@ -25,7 +25,7 @@ impl TestServer {
         })
     }
 
-    /// Returns the contents of the room's stream, for [`Self::load`].
+    /// Returns the configuration and messages of the room's stream as text that [`Self::load`] can restore.
     pub fn dump(&self) -> String {
         self.admin(|context| async move {
             let names = Names::new(ROOM);
@@ -47,11 +47,11 @@ impl TestServer {
         })
     }
 
-    /// Replaces the room's stream by that of a dump.
+    /// Replaces the room's stream with the contents of a dump.
     pub fn load(&self, dump: &str) {
         self.admin(|context| async move {
             let names = Names::new(ROOM);
-            // There may be none.
+            // The stream may not exist.
             let _ = context.delete_stream(&names.stream).await;
             let mut lines = dump.lines();
             let config: Config = lines
@@ -65,7 +65,7 @@ impl TestServer {
                 let mut part = || parts.next().expect("a sequence, a subject and a payload");
                 let (sequence, subject, payload) = (part(), part(), part());
                 let sequence: u64 = sequence.parse().expect("a sequence");
-                // In place of messages that were removed.
+                // Publish placeholders for the sequence numbers of purged messages.
                 while last + 1 < sequence {
                     last = context.publish(names.probe(), "".into()).await.ok()?.await.ok()?.sequence;
                 }

@@ -1,7 +1,7 @@
-//! Finds or builds the server program.
+//! Finds or builds the `nats-server` binary.
 //!
-//! Packages of distributions are too old for clusters, so the tests build the version that
-//! `nats-server/go.mod` names, once.
+//! Distribution packages are too old to run the store on a cluster. The tests therefore build the version
+//! pinned in `nats-server/go.mod`, and cache the result.
 
 use std::{
     env, fs,
@@ -13,30 +13,32 @@ use std::{
 
 use harness::process::Process;
 
-/// Time for Go to download and compile the server, even on a busy host.
+/// Maximum time for Go to download and compile `nats-server`, with a margin for busy hosts.
 const BUILT_WITHIN: Duration = Duration::from_secs(20 * 60);
 
-/// The module that names the version.
+/// Directory of the Go module that pins the `nats-server` version.
 const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/nats-server");
 
-/// The path of the program: that in the variable `NATS_SERVER`, or the built one.
+/// Returns the path of the `nats-server` binary. Uses the `NATS_SERVER` environment variable if it is set,
+/// and builds the binary otherwise.
 pub(super) fn path() -> &'static Path {
-    static PROGRAM: LazyLock<PathBuf> =
+    static BINARY: LazyLock<PathBuf> =
         LazyLock::new(|| env::var_os("NATS_SERVER").map_or_else(build, PathBuf::from));
-    &PROGRAM
+    &BINARY
 }
 
-/// Builds the program beside the test that runs, unless that was done before.
+/// Builds `nats-server` in the directory of the running test binary, unless it is already there. Returns its
+/// path.
 fn build() -> PathBuf {
     let version = fs::read(Path::new(MODULE).join("go.sum")).expect("the module is in the repository");
-    let test = env::current_exe().expect("the path of this program");
-    let folder = test.parent().expect("a program is in a folder");
-    let program = folder.join(format!("nats-server-{:08x}", crc32c::crc32c(&version)));
-    // Other tests may need it at the same time.
-    let lock = fs::File::create(program.with_extension("lock")).expect("the folder can be written");
+    let test = env::current_exe().expect("the path of this binary");
+    let directory = test.parent().expect("a binary is in a directory");
+    let binary = directory.join(format!("nats-server-{:08x}", crc32c::crc32c(&version)));
+    // Other test processes may try to build the binary concurrently.
+    let lock = fs::File::create(binary.with_extension("lock")).expect("the directory can be written");
     lock.lock().expect("the lock of the build");
-    if !program.exists() {
-        let unfinished = program.with_extension("unfinished");
+    if !binary.exists() {
+        let unfinished = binary.with_extension("unfinished");
         let mut go = Command::new("go");
         go.args(["build", "-mod=readonly", "-trimpath", "-buildvcs=false", "-o"])
             .arg(&unfinished)
@@ -48,7 +50,7 @@ fn build() -> PathBuf {
         let mut build = Process::spawn(&mut go)
             .expect("Go 1.25 or newer in PATH, or a nats-server in the variable NATS_SERVER");
         assert!(build.wait(BUILT_WITHIN).expect("in time").success(), "cannot build nats-server: see above");
-        fs::rename(&unfinished, &program).expect("the folder can be written");
+        fs::rename(&unfinished, &binary).expect("the directory can be written");
     }
-    program
+    binary
 }

@@ -1,4 +1,4 @@
-//! Single chunks of history, each the value of a key.
+//! Reads and writes individual history chunks. Each chunk is stored under its own key.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! Connections to the store: which server they lead to, and when they are replaced.
+//! Manages the connections to the store: tracks which server they use, and replaces them when necessary.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
@@ -30,16 +30,18 @@ use crate::{
 
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The URL is `redis://user:password@host:6379/0`, or `rediss://` for TLS; `docs/valkey.md` has
-    /// the other forms.
+    /// Paths of the files that contain the server URL and the CA certificate.
+    ///
+    /// The URL has the form `redis://user:password@host:6379/0`, or `rediss://` for TLS. See `docs/valkey.md`
+    /// for the other forms.
     pub files: CredentialFiles,
-    /// Separates the rooms in one store.
+    /// Name of the room. It keeps the keys of different rooms in one store apart.
     pub room: String,
     pub shards: u16,
     pub connect_within: Duration,
-    /// Timeout of a command. Its outcome is unknown afterwards.
+    /// Timeout for each command. A command that times out may still have been executed.
     pub answer_within: Duration,
-    /// Time between two checks of the server's settings, and of the primary that the sentinels name.
+    /// Interval between background checks of the server's settings and of the primary's address in Sentinel.
     pub check_interval: Duration,
 }
 
@@ -56,11 +58,12 @@ impl Options {
     }
 }
 
-/// The state that all connections of this node to the store share.
+/// The state shared by all of this chat node's connections to the store.
 pub struct Connections {
     pub(crate) options: Options,
     pub(crate) keys: Arc<Keys>,
-    /// The confirmations of replicas, if the URL asks for it.
+    /// Tracks which entries the replicas have confirmed. Relevant only if the URL requires confirmation by
+    /// replicas.
     pub(crate) confirmations: Confirmations,
     endpoint: opening::Endpoint<Endpoint>,
     state: Mutex<State>,
@@ -68,25 +71,32 @@ pub struct Connections {
 
 #[derive(Default)]
 struct State {
-    /// The connection for everything except the reader.
+    /// The shared connection for all commands except the reader's.
     writer: Option<Connected>,
-    /// The server whose history was verified.
+    /// Identity of the server that was last verified to contain all entries that this chat node has read.
     verified: Option<Identity>,
-    /// The lineage of each shard, the directory's first, as far as this node knows it.
+    /// The last known lineage of each shard, indexed by shard ID. The lineage changes when entries may have
+    /// been lost.
     lineages: Vec<u64>,
-    /// The server's settings when they were last read.
+    /// The server's durability settings, as last read.
     settings: Option<Settings>,
-    /// How the last connection was made.
+    /// The connection settings of the latest connection attempt.
     endpoint: Option<Arc<Endpoint>>,
-    /// The nodes of the cluster that the server belongs to, if it does.
+    /// Addresses of the nodes of the Valkey cluster. Empty if the server is not part of a cluster.
     cluster_nodes: Vec<Address>,
-    /// Host and port of the server, for messages.
+    /// Host and port of the server, for use in log and error messages.
     address: String,
-    /// When the last background check began, and whether it is still running.
-    checked: Option<(Instant, bool)>,
+    /// Status of the latest background check, or `None` before the first check.
+    last_check: Option<BackgroundCheck>,
 }
 
-/// A connection, and the server that it leads to.
+#[derive(Clone, Copy)]
+enum BackgroundCheck {
+    Running,
+    FinishedAt(Instant),
+}
+
+/// An open connection, together with the identity of its server.
 pub(crate) struct Connected {
     pub(crate) connection: Connection,
     pub(crate) identity: Identity,
@@ -116,18 +126,19 @@ impl Connections {
         self.state().address.clone()
     }
 
-    /// Classifies the error of a command.
+    /// Converts a command's error into a [`StoreError`].
     pub(crate) fn classify(&self, error: &RedisError) -> StoreError {
         classify(error, &self.address())
     }
 
-    /// Classifies the error of a command on the writer, and replaces connections that are of no use
-    /// any more.
+    /// Converts an error on the writer connection into a [`StoreError`], and discards connections that are no
+    /// longer usable.
     pub(crate) fn writer_failed(&self, error: &RedisError) -> StoreError {
         let classified = self.classify(error);
         match error.code() {
             Some("LINEAGE") => self.require_verification(),
-            // The server was demoted. Its address, or the sentinels, lead to the new primary.
+            // The server was demoted to a replica. Reconnecting finds the new primary, through the same
+            // address or through the sentinels.
             Some("READONLY") => {
                 self.reconnect();
                 if self.has_sentinels() {
@@ -147,12 +158,13 @@ impl Connections {
         self.state().endpoint.as_ref().is_some_and(|endpoint| endpoint.sentinels.is_some())
     }
 
-    /// How many replicas must confirm an entry before it is acknowledged.
+    /// Returns how many replicas must confirm an entry before it is acknowledged.
     pub(crate) fn copies(&self) -> Copies {
         self.state().endpoint.as_ref().map_or_else(Copies::default, |endpoint| endpoint.copies)
     }
 
-    /// The connection for single commands. Connects if there is none.
+    /// Returns the shared connection for non-blocking commands, and the identity of its server. Connects if
+    /// necessary.
     pub(crate) async fn writer(&self) -> Result<(Connection, Identity), OpenError> {
         if let Some(writer) = self.current_writer() {
             return Ok(writer);
@@ -163,15 +175,17 @@ impl Connections {
         Ok(writer)
     }
 
-    /// The writer, unless the files have changed since it began to connect, or all connections are being
-    /// replaced.
+    /// Returns the existing writer connection, or `None` if there is none or it is outdated.
+    ///
+    /// A connection is outdated once the URL or CA file changes or a reconnect is requested.
     fn current_writer(&self) -> Option<(Connection, Identity)> {
         let state = self.state();
         let writer = state.writer.as_ref().filter(|writer| self.is_current(writer.epoch))?;
         Some((writer.connection.clone(), writer.identity.clone()))
     }
 
-    /// The writer, if it leads to the server whose history was verified.
+    /// Returns the writer connection. Fails if the reader has not yet checked that connection's server for
+    /// lost entries.
     pub(crate) async fn verified_writer(&self) -> Result<Connection, OpenError> {
         let (connection, identity) = self.writer().await?;
         let verified = self.state().verified.clone();
@@ -179,8 +193,8 @@ impl Connections {
             return Ok(connection);
         }
         if verified.is_some() {
-            // Either connection may lead to a process that is gone, or was demoted meanwhile. Without
-            // use it would never fail, so replace both.
+            // The reader and the writer are connected to different servers, one of which may be gone or
+            // demoted. An idle connection would never fail, so replace both.
             self.reconnect();
         }
         let address = self.address();
@@ -189,7 +203,7 @@ impl Connections {
         )))
     }
 
-    /// Drops the writer after a failed command. The next command gets a new connection.
+    /// Drops the writer connection, so that the next command opens a new connection.
     pub(crate) fn drop_writer(&self) {
         self.state().writer = None;
     }
@@ -207,14 +221,13 @@ impl Connections {
         state.lineages[shard] = lineage;
     }
 
-    /// Requires that the history is verified before the next append, since the store may hold
-    /// another one.
+    /// Reconnects and blocks appends until the store has been checked for lost entries again.
     fn require_verification(&self) {
         self.state().verified = None;
         self.reconnect();
     }
 
-    /// Replaces all connections.
+    /// Marks all existing connections as outdated, so that they are reopened on their next use.
     fn reconnect(&self) {
         self.endpoint.begin_epoch();
     }
@@ -223,18 +236,19 @@ impl Connections {
         self.state().verified = Some(identity);
     }
 
-    /// Whether a connection of this epoch still matches the files.
+    /// Returns whether a connection that was opened in `epoch` is still usable. The epoch advances when the
+    /// URL or CA file changes or a reconnect is requested.
     pub(crate) fn is_current(&self, epoch: u64) -> bool {
         self.endpoint.is_current(epoch)
     }
 
-    /// Reads the files again. If they changed, all connections are replaced.
+    /// Rereads the URL and CA files. If either has changed, all connections are replaced.
     pub(crate) fn reload(&self) {
         self.endpoint.reload();
     }
 
-    /// Opens a new connection to the server that has the room.
-    pub(crate) async fn connect(&self, answer_within: Duration) -> Result<Connected, OpenError> {
+    /// Opens a new connection to the primary that stores the room's keys.
+    pub(crate) async fn connect(&self, request_timeout: Duration) -> Result<Connected, OpenError> {
         let (endpoint, epoch) = self.endpoint.read()?;
         let endpoint = Arc::new(endpoint);
         let (nodes, was_connected) = {
@@ -246,11 +260,11 @@ impl Connections {
             endpoint: Arc::clone(&endpoint),
             keys: Arc::clone(&self.keys),
             connect_within: self.options.connect_within,
-            answer_within,
+            answer_within: request_timeout,
         };
         let Primary { mut connection, server, identity, address } =
             search.find(nodes).await.map_err(|error| match error {
-                // A node that was connected waits until the sentinels are repaired.
+                // A chat node that has connected before keeps retrying until the sentinels are fixed.
                 OpenError::Unusable(reason) if was_connected && endpoint.sentinels.is_some() => {
                     OpenError::Unavailable(reason)
                 }
@@ -270,21 +284,28 @@ impl Connections {
         Ok(Connected { connection, identity, epoch })
     }
 
-    /// Checks in the background whether the server is still the primary, and which settings it has
-    /// now. A primary that is cut off from its sentinels still answers, but what it stores is lost
-    /// once it returns as a replica.
+    /// Starts a background check, if due, that refreshes the server's settings and confirms that it is still
+    /// the primary.
+    ///
+    /// A primary that is partitioned from its sentinels still accepts writes, but loses them when it rejoins
+    /// as a replica.
     pub(crate) fn check_in_background(self: &Arc<Self>) {
         {
             let mut state = self.state();
-            if state.checked.is_some_and(|(at, runs)| runs || at.elapsed() < self.options.check_interval) {
+            let is_due = match state.last_check {
+                None => true,
+                Some(BackgroundCheck::Running) => false,
+                Some(BackgroundCheck::FinishedAt(at)) => at.elapsed() >= self.options.check_interval,
+            };
+            if !is_due {
                 return;
             }
-            state.checked = Some((Instant::now(), true));
+            state.last_check = Some(BackgroundCheck::Running);
         }
         let connections = Arc::clone(self);
         tokio::spawn(async move {
             connections.check().await;
-            connections.state().checked = Some((Instant::now(), false));
+            connections.state().last_check = Some(BackgroundCheck::FinishedAt(Instant::now()));
         });
     }
 
@@ -300,7 +321,9 @@ impl Connections {
                 sentinel::find_primary(&endpoint, sentinels, self.options.connect_within).await
             && primary.to_string() != address
         {
-            tracing::info!("the sentinels name {primary} as the primary instead of {address}: reconnecting");
+            tracing::info!(
+                "the sentinels report {primary} as the primary instead of {address}: reconnecting"
+            );
             self.reconnect();
             return;
         }
@@ -309,12 +332,13 @@ impl Connections {
         match server::inspect(&mut connection, &address, &key, &endpoint).await {
             Ok(server) => self.record_settings(&address, server.settings),
             Err(OpenError::Unusable(reason)) => tracing::warn!("{reason}"),
-            // The next command reports it.
+            // The next command reports the outage.
             Err(OpenError::Unavailable(_)) => {}
         }
     }
 
-    /// Records what the server can lose, and logs it when it changes.
+    /// Stores the server's durability settings. Logs a warning if they allow data loss and the warning has
+    /// changed.
     fn record_settings(&self, address: &str, settings: Settings) {
         let caveat = settings.caveat();
         let before = self.state().settings.replace(settings);

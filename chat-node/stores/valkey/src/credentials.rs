@@ -1,4 +1,4 @@
-//! Derives how to connect from the store's URL and CA certificate.
+//! Parses the store's URL and CA certificate into connection settings.
 
 use std::{path::Path, sync::Arc};
 
@@ -12,26 +12,27 @@ use crate::{
     url::{self, Address, Sentinels, StoreUrl, UrlError},
 };
 
-/// The server to connect to, and how.
+/// The address of the store, with the login and TLS settings for connecting to it.
 pub(crate) struct Endpoint {
-    /// Connects to the server of the URL. If there are sentinels, they name its address.
+    /// Client for the server in the URL. With Sentinel, its address is a placeholder that is replaced by the
+    /// primary's address.
     client: Client,
-    /// Further nodes of the cluster that the URL names.
+    /// Additional cluster nodes listed in the URL.
     pub(crate) more_nodes: Vec<Address>,
     pub(crate) sentinels: Option<Sentinels>,
     pub(crate) copies: Copies,
     pub(crate) tls: bool,
-    /// The TLS configuration, if there is a CA file.
+    /// TLS configuration that trusts the configured CA file, or `None` if there is no CA file.
     pub(crate) with_ca: Option<Arc<ClientConfig>>,
 }
 
 impl Endpoint {
-    /// Connects to the server of the URL.
+    /// Returns a client for the server in the URL.
     pub(crate) fn client(&self) -> Client {
         self.client.clone()
     }
 
-    /// Connects to another server in the same way: with the same login, certificates and database.
+    /// Returns a client for the server at `address`, with this endpoint's login, TLS settings and database.
     pub(crate) fn client_at(&self, address: &Address) -> Result<Client, RedisError> {
         let info = self.client.get_connection_info().clone();
         let Address { host, port } = address.clone();
@@ -44,7 +45,7 @@ impl Endpoint {
         Client::open(info.set_addr(addr))
     }
 
-    /// Connects to a sentinel, with a login of its own.
+    /// Returns a client for the sentinel at `address` that authenticates with `login`.
     pub(crate) fn sentinel_client(
         &self,
         address: &Address,
@@ -54,7 +55,7 @@ impl Endpoint {
         Client::open(info.set_redis_settings(login.set_skip_set_lib_name()))
     }
 
-    /// How to sign in to the server.
+    /// Returns the username and password from the URL.
     pub(crate) fn login(&self) -> RedisConnectionInfo {
         let server = self.client.get_connection_info().redis_settings();
         let mut login = RedisConnectionInfo::default();
@@ -75,7 +76,8 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
             UrlError::Unknown => invalid_url(files),
             UrlError::Problem(what) => OpenError::Unusable(format!("the URL in {url_file} {what}")),
         })?;
-    // Users with few permissions may not send it, and each refusal would be in the server's log.
+    // Skip `CLIENT SETINFO`. Restricted users are not allowed to send it, and the server would log every
+    // rejection.
     let settings = server.redis_settings().clone().set_skip_set_lib_name();
     let server = server.set_redis_settings(settings);
     let tls = match server.addr() {
@@ -102,7 +104,8 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
     Ok(Endpoint { client, more_nodes, sentinels, copies, tls, with_ca })
 }
 
-/// The address that messages show for a URL, and its password. For the fuzz targets.
+/// Parses the URL and returns the address shown in error messages, and the password. Used by the fuzz
+/// targets.
 #[cfg(debug_assertions)]
 pub fn address_and_password(
     credentials: &Credentials,

@@ -4,21 +4,23 @@ use chat_log::log::Durability;
 
 use crate::replication::Copies;
 
-/// The settings of a server that decide what it can lose. `None` where the server does not tell.
+/// The server settings that determine whether acknowledged entries can be lost. A field is `None` if the
+/// server does not report the setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Settings {
     /// Whether the server keeps an append-only file.
     pub(crate) appendonly: Option<bool>,
     pub(crate) appendfsync: Option<String>,
     pub(crate) no_appendfsync_on_rewrite: Option<bool>,
-    /// Whether the server can replay its append-only file after a restart. Writes of scripts are
-    /// transactions in that file, and many versions check each of them against the permissions of
-    /// the user `default` and skip those that it does not have.
+    /// Whether the server can replay its append-only file after a restart.
+    ///
+    /// Writes by scripts are stored as transactions in that file. During replay, many server versions skip
+    /// the writes that the user `default` has no permission for.
     pub(crate) can_replay: bool,
     pub(crate) maxmemory_policy: Option<String>,
-    /// Replicas that are connected to the server.
+    /// Number of replicas that are connected to the server.
     pub(crate) replicas: u32,
-    /// The confirmation that is awaited before entries are acknowledged.
+    /// How many replicas must confirm an entry before it is acknowledged.
     pub(crate) copies: Copies,
 }
 
@@ -31,12 +33,14 @@ impl Settings {
             return Durability::QuorumFsync;
         }
         let flushes_always = self.appendfsync.as_deref() == Some("always")
-            // While it rewrites its file, such a server acknowledges writes that are not on the disk.
+            // With `no-appendfsync-on-rewrite`, the server acknowledges writes without fsync during a
+            // rewrite.
             && self.no_appendfsync_on_rewrite == Some(false);
         if flushes_always { Durability::LocalFsync } else { Durability::BestEffort }
     }
 
-    /// The data that can be lost although it was acknowledged, and what to change; `None` if nothing.
+    /// Returns a warning that describes how acknowledged data can be lost and how to prevent it. Returns
+    /// `None` if there is no known risk.
     pub(crate) fn caveat(&self) -> Option<String> {
         let caveats: Vec<&str> = [self.restart_caveat(), self.eviction_caveat(), self.failover_caveat()]
             .into_iter()
@@ -45,7 +49,8 @@ impl Settings {
         (!caveats.is_empty()).then(|| caveats.join("; "))
     }
 
-    /// The data that a restart of the server or its host can lose.
+    /// Returns a warning if a restart of the server or a failure of its host can lose data, or if the fsync
+    /// settings block writes.
     fn restart_caveat(&self) -> Option<&'static str> {
         Some(match (self.appendonly, self.appendfsync.as_deref()) {
             (Some(false), _) => {
@@ -53,7 +58,7 @@ impl Settings {
                  appendonly yes and appendfsync always in the store"
             }
             (None, _) => {
-                "acknowledged messages may be lost when the store restarts, because it does not tell whether it keeps \
+                "acknowledged messages may be lost when the store restarts, because it does not report whether it keeps \
                  an append-only file: ask its provider for appendonly yes and appendfsync always"
             }
             _ if !self.can_replay => {
@@ -69,11 +74,11 @@ impl Settings {
                 "the room accepts no messages while the store writes a snapshot or rewrites its append-only file: set \
                  no-appendfsync-on-rewrite no in the store and its replicas"
             }
-            // Confirmed flushes do not depend on the other settings.
+            // Entries are acknowledged only after a confirmed fsync, so the remaining settings do not matter.
             _ if self.copies.flushed > 0 => return None,
             (_, None) => {
                 "messages acknowledged in the last seconds may be lost when the store's host fails, because the store \
-                 does not tell how it flushes them: give its user the permission +config|get, or ask its provider for \
+                 does not report how it flushes them: give its user the permission +config|get, or ask its provider for \
                  appendfsync always"
             }
             (_, Some("no")) => {
@@ -92,10 +97,11 @@ impl Settings {
         })
     }
 
-    /// Servers that are known to evict keys are refused.
+    /// Returns a warning if the server's eviction policy is unknown. A server that is known to evict keys is
+    /// rejected when connecting.
     fn eviction_caveat(&self) -> Option<&'static str> {
         self.maxmemory_policy.is_none().then_some(
-            "the store does not tell whether it evicts keys when its memory is full, which would lose messages: make \
+            "the store does not report whether it evicts keys when its memory is full, which would lose messages: make \
              sure that its maxmemory-policy is noeviction",
         )
     }

@@ -1,4 +1,4 @@
-//! Translates errors of the server and the connection into errors of the log.
+//! Converts Valkey server and connection errors into the log's error types.
 
 use std::{error::Error, io, sync::Arc};
 
@@ -10,8 +10,10 @@ use redis::{ErrorKind, RedisError};
 
 use crate::url::Address;
 
-/// Classifies the error of a command. Only an explicit answer of the server counts as a refusal;
-/// after any other error the outcome is unknown.
+/// Converts a command's error into a [`StoreError`].
+///
+/// Only an explicit error reply from the server counts as a rejection. After any other error, the command may
+/// or may not have been executed.
 pub(crate) fn classify(error: &RedisError, address: &str) -> StoreError {
     let server_message = server_message(error);
     if let Some(cause) = cause_in_tls(error) {
@@ -22,7 +24,7 @@ pub(crate) fn classify(error: &RedisError, address: &str) -> StoreError {
     }
     if error.kind() == ErrorKind::Parse {
         return StoreError::Unavailable(format!(
-            "what answers at {address} is neither Valkey nor Redis. Correct the host and port in the store's URL"
+            "the server at {address} is neither Valkey nor Redis. Correct the host and port in the store's URL"
         ));
     }
     match code(error).as_deref() {
@@ -32,9 +34,9 @@ pub(crate) fn classify(error: &RedisError, address: &str) -> StoreError {
         Some("READONLY" | "NOPERM" | "NOREPLICAS") => {
             StoreError::Refused(Reason::StoreReadOnly, server_message)
         }
-        // The reader checks whether the store still has the same history.
+        // The reader will check whether the store has lost entries.
         Some("LINEAGE") => StoreError::Unavailable(format!(
-            "the store at {address} has another lineage than this node knows"
+            "the store at {address} may have lost entries: its lineage differs from the one that this node knows"
         )),
         Some("MOVED" | "ASK" | "TRYAGAIN") => StoreError::Unavailable(format!(
             "the store at {address} is handing this room over to another node of its cluster"
@@ -44,15 +46,15 @@ pub(crate) fn classify(error: &RedisError, address: &str) -> StoreError {
     }
 }
 
-/// The room's keys hold something else.
+/// Returns the fatal error for a store in which another application uses the room's keys.
 pub(crate) fn foreign_keys(address: &str) -> StoreError {
     StoreError::Fatal(format!(
-        "another program uses the keys of this room in the store at {address} (chatroom:*). Remove them, or name another \
+        "another program uses the keys of this room in the store at {address} (chatroom:*). Remove them, or select another \
          database in the store's URL"
     ))
 }
 
-/// The server's code for the error, also for one of several commands that were sent together.
+/// Returns the server's error code. For a pipeline, returns the code of the first command that failed.
 fn code(error: &RedisError) -> Option<String> {
     error.code().map(str::to_owned).or_else(|| {
         let errors = error.clone().into_server_errors()?;
@@ -64,8 +66,10 @@ fn authentication_refused(address: &str) -> StoreError {
     StoreError::Unavailable(format!("the store at {address} refuses the user or password of its URL"))
 }
 
-/// Classifies a failure to connect. When one side speaks TLS and the other does not, the only
-/// symptom is a timeout or a reset.
+/// Converts a connection failure into an [`OpenError`].
+///
+/// Adds a hint about TLS to timeouts and connection resets, which are the only symptoms when just one side
+/// uses TLS.
 pub(crate) fn cannot_connect(error: &RedisError, address: &str, tls: bool) -> OpenError {
     match classify(error, address) {
         StoreError::Unavailable(server_message) if tls && error.is_timeout() => OpenError::Unavailable(
@@ -82,7 +86,7 @@ pub(crate) fn cannot_connect(error: &RedisError, address: &str, tls: bool) -> Op
     }
 }
 
-/// Explains why a sentinel does not answer.
+/// Converts a failed request to a sentinel into an [`OpenError`] that describes the cause.
 pub(crate) fn sentinel_silent(error: &RedisError, address: &Address) -> OpenError {
     OpenError::Unavailable(match cause_in_tls(error) {
         Some(error) => format!("the sentinel at {address} {}", describe_tls_error(error)),
@@ -90,18 +94,18 @@ pub(crate) fn sentinel_silent(error: &RedisError, address: &Address) -> OpenErro
     })
 }
 
-/// The TLS error behind an error, if there is one.
+/// Returns the TLS error that caused `error`, if any.
 fn cause_in_tls(error: &RedisError) -> Option<&rustls::Error> {
     let inner = error.source()?.downcast_ref::<Arc<dyn Error + Send + Sync>>()?;
     inner.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref()
 }
 
-/// Describes a TLS error, as the rest of a sentence that begins with the store.
+/// Describes a TLS error as a phrase that completes the sentence "the store at HOST …".
 fn describe_tls_error(error: &rustls::Error) -> String {
     tls_error::describe(error, "Set tls-auth-clients no, and authenticate the nodes by password")
 }
 
-/// The message of the error. It contains no secrets, since the URL is not part of it.
+/// Returns the error's message. The message does not include the URL, so it contains no secrets.
 fn server_message(error: &RedisError) -> String {
     match (error.code(), error.detail()) {
         (Some(code), Some(detail)) => format!("{code} {detail}"),

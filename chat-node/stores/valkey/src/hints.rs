@@ -1,7 +1,9 @@
-//! Hints as streams that keep one empty entry: one stream for each node, and one for all.
+//! Hints are notifications that wake a chat node when there are new entries for its clients. They are
+//! implemented as streams that retain a single empty entry: one stream per chat node, and one for all nodes.
 //!
-//! Pub/Sub would need further permissions, and a round trip between the hint and the read. Only a node's heartbeats
-//! create its stream, which is deleted when the node is removed. So a late append leaves no stream behind.
+//! Pub/Sub would need additional permissions, and a round trip between the hint and the read. A node's stream
+//! is created only by that node's heartbeats and is deleted when the node is removed. A late append therefore
+//! leaves no stream behind.
 
 use std::time::Duration;
 
@@ -11,7 +13,7 @@ use redis::{Cmd, Value};
 
 use crate::{keys::Keys, reader::unexpected};
 
-/// The streams to which an append adds.
+/// Returns the keys of the streams that an append writes to in order to wake the chat nodes in `hint`.
 pub(crate) fn streams(keys: &Keys, hint: &Hint) -> Vec<String> {
     match hint {
         Hint::Nodes(nodes) => nodes.iter().map(|node| keys.hints_for(*node)).collect(),
@@ -19,7 +21,9 @@ pub(crate) fn streams(keys: &Keys, hint: &Hint) -> Vec<String> {
     }
 }
 
-/// The two streams that wake a node, each with the id of the last hint that a connection has read.
+/// A connection's read position in the two streams that notify a chat node of new log entries.
+///
+/// Each element is a stream key and the ID of the last notification read from that stream.
 pub(crate) struct HintCursor([(String, Vec<u8>); 2]);
 
 impl HintCursor {
@@ -27,7 +31,7 @@ impl HintCursor {
         Self([keys.hints_for(node), keys.hints_for_all()].map(|key| (key, b"0-0".to_vec())))
     }
 
-    /// The command that waits for a newer hint.
+    /// Returns an `XREAD` command that blocks until a new notification arrives or `timeout` elapses.
     pub(crate) fn wait(&self, timeout: Duration) -> Cmd {
         let [(own, own_id), (all, all_id)] = &self.0;
         let mut command = redis::cmd("XREAD");
@@ -36,9 +40,12 @@ impl HintCursor {
         command
     }
 
-    /// Takes the answer to [`Self::wait`]: `[[key, [[id, fields]]], …]`. Returns whether it has a hint.
-    pub(crate) fn advance(&mut self, answer: &Value) -> Result<bool, StoreError> {
-        let streams = answer.as_sequence().ok_or_else(|| unexpected("XREAD"))?;
+    /// Advances the cursor past the notifications in a reply to [`Self::wait_command`]. Returns whether the
+    /// reply contained any.
+    ///
+    /// The reply has the form `[[key, [[id, fields]]], …]`.
+    pub(crate) fn advance(&mut self, reply: &Value) -> Result<bool, StoreError> {
+        let streams = reply.as_sequence().ok_or_else(|| unexpected("XREAD"))?;
         for stream in streams {
             self.advance_in(stream).ok_or_else(|| unexpected("XREAD"))?;
         }

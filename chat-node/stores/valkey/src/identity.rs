@@ -1,5 +1,5 @@
-//! Identifies a server process and its history, to notice that another one answers, which may have
-//! lost entries.
+//! Identifies a server process and its replication history, in order to detect restarts and failovers that
+//! may have lost entries.
 
 use std::{
     collections::hash_map::RandomState,
@@ -14,18 +14,22 @@ use crate::{keys::Keys, scripts::Script, transport::Connection};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// Identifies the server process; a restarted server has another one.
+    /// ID of the server process. It changes when the server restarts.
     pub(crate) run: Arc<str>,
-    /// The server's replication id, which changes with each promotion: a process may be demoted, lose
-    /// entries, and be promoted again. Empty if the server does not tell.
+    /// The server's replication ID, or an empty string if the server does not report it.
+    ///
+    /// The ID changes on every promotion to primary. This reveals a process that was demoted, lost entries
+    /// and was promoted again.
     pub(crate) history: Arc<str>,
 }
 
-/// Begins the names that this program gives to processes.
+/// Prefix of the run IDs that chat nodes generate for servers that do not report their own.
 const NAME: &str = "named-";
 
-/// Identifies the process of a server that hides its run id. A server knows a script until it restarts
-/// and does not pass it on to replicas, so a script that returns the name of the process marks it.
+/// Returns a substitute run ID for a server that does not report its own.
+///
+/// The ID is stored in the server's script cache, as a script that returns it. The cache is not replicated
+/// and is cleared on restart, so it identifies one server process.
 pub(crate) async fn name_process(connection: &mut Connection, keys: &Keys) -> Result<Arc<str>, RedisError> {
     let script = |name: &str| Script::new(&format!("return '{name}'"));
     let named: Option<String> =

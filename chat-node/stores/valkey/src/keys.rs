@@ -1,6 +1,8 @@
-//! Names of the keys in the store. On a single server the keys of each shard have a hash tag of their
-//! own. In a cluster the whole room has one: its primaries fail over separately, and the logs of a
-//! room must be kept or lost together.
+//! Builds the names of the room's keys.
+//!
+//! On a single server, each shard's keys have their own hash tag. In a cluster, all keys of the room share
+//! one hash tag. Cluster primaries fail over independently, and the logs of a room must survive or be lost
+//! together.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,13 +18,13 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// `room` separates the rooms in one store. Braces are replaced, since they would end the hash
-    /// tag early.
+    /// Creates the key names for `room`. Braces in the room name are replaced, because they would end the
+    /// hash tag early.
     pub(crate) fn new(room: &str) -> Self {
         Self { room: room.replace(['{', '}'], "_"), in_cluster: AtomicBool::new(false) }
     }
 
-    /// Sets whether the store is a cluster, which is known once a server has answered.
+    /// Records whether the store is a cluster. This is known only after a server has responded.
     pub(crate) fn set_in_cluster(&self, in_cluster: bool) {
         self.in_cluster.store(in_cluster, Ordering::Relaxed);
     }
@@ -31,20 +33,22 @@ impl Keys {
         self.in_cluster.load(Ordering::Relaxed)
     }
 
-    /// Two keys that a cluster stores in different slots.
+    /// Returns two keys that hash to different cluster slots.
     pub(crate) fn in_two_slots() -> [&'static str; 2] {
         ["chatroom:{a}", "chatroom:{b}"]
     }
 
-    fn of(&self, shard: ShardId, what: &str) -> String {
+    fn of(&self, shard: ShardId, suffix: &str) -> String {
         let room = &self.room;
         if self.are_in_cluster() {
-            format!("chatroom:{{{room}}}/{shard}:{what}")
+            format!("chatroom:{{{room}}}/{shard}:{suffix}")
         } else {
-            format!("chatroom:{{{room}/{shard}}}:{what}")
+            format!("chatroom:{{{room}/{shard}}}:{suffix}")
         }
     }
 
+    /// Returns the key of the hash that stores the shard's metadata, such as its last index and its active
+    /// snapshot.
     pub(crate) fn head(&self, shard: ShardId) -> String {
         self.of(shard, "head")
     }
@@ -53,7 +57,7 @@ impl Keys {
         self.of(shard, "log")
     }
 
-    /// The set of keys that the active snapshot consists of.
+    /// Returns the key of the set that lists all keys used by the shard's active snapshot.
     pub(crate) fn in_use(&self, shard: ShardId) -> String {
         self.of(shard, "kept")
     }
@@ -62,25 +66,26 @@ impl Keys {
         self.of(shard, &format!("snapshot:{index}-{crc:08x}"))
     }
 
-    /// The key of a snapshot that is stored in pieces. Its value is their number.
-    pub(crate) fn in_pieces(snapshot: &str) -> String {
-        format!("{snapshot}{IN_PIECES}")
+    /// Returns the main key of a snapshot that is split into pieces. That key stores the number of pieces.
+    pub(crate) fn in_pieces(snapshot_key: &str) -> String {
+        format!("{snapshot_key}{IN_PIECES}")
     }
 
-    pub(crate) fn is_in_pieces(snapshot: &str) -> bool {
-        snapshot.ends_with(IN_PIECES)
+    pub(crate) fn is_in_pieces(key: &str) -> bool {
+        key.ends_with(IN_PIECES)
     }
 
-    /// A piece of such a snapshot, counted from 0.
-    pub(crate) fn piece(snapshot: &str, number: usize) -> String {
-        format!("{snapshot}:{number}")
+    /// Returns the key of one piece of a split snapshot. Pieces are numbered from 0.
+    pub(crate) fn piece(snapshot_key: &str, number: usize) -> String {
+        format!("{snapshot_key}:{number}")
     }
 
     pub(crate) fn chunk(&self, shard: ShardId, chunk: &ChunkRef) -> String {
         self.of(shard, &format!("chunk:{}-{}-{:08x}", chunk.first, chunk.last, chunk.crc))
     }
 
-    /// A key without content that is written before waiting for replicas.
+    /// Returns the key of an empty value that is touched before `WAIT`, so that the connection has a write to
+    /// wait for.
     pub(crate) fn marker(&self) -> String {
         self.of(ShardId::DIRECTORY, "marker")
     }

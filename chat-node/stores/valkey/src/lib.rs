@@ -1,12 +1,15 @@
-//! The log of a room in Valkey or Redis (7 or newer), with one stream per shard.
+//! Stores a room's log in Valkey (7.2 or newer) or Redis (6.2 or newer), with one stream per shard.
 //!
-//! Lua scripts on the server assign dense indexes and the server's time to entries, refuse appends
-//! of another lineage, and activate a snapshot and trim the stream in one step. [`ValkeyStore`]
-//! implements [`Store`](chat_log::shared::store::Store), which `chat-log` runs on a thread.
+//! Lua scripts on the server assign consecutive indexes and server timestamps to entries. They reject appends
+//! from an outdated lineage (a new lineage starts whenever entries may have been lost). They also activate a
+//! snapshot and trim the stream atomically. [`ValkeyStore`] implements
+//! [`Store`](chat_log::shared::store::Store), which `chat-log` runs on a thread.
 //!
-//! `url.rs`, `primary.rs` and `sentinel.rs` find the server, `transport.rs` connects to it, `server.rs` decides
-//! whether it can hold a log, and `durability.rs` and `replication.rs` what it promises. `store.rs` appends and `reader.rs` reads, with
-//! `keys.rs`, `hints.rs` and the Lua `scripts.rs`.
+//! - `url.rs`, `primary.rs` and `sentinel.rs` locate the server, and `transport.rs` connects to it.
+//! - `server.rs` checks that the server is suitable for a log.
+//! - `durability.rs` and `replication.rs` determine its durability guarantees.
+//! - `store.rs` appends entries and `reader.rs` reads them, using `keys.rs`, `hints.rs` and the Lua scripts
+//!   in `scripts.rs`.
 
 mod chunks;
 mod connections;

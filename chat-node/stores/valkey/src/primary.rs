@@ -1,5 +1,7 @@
-//! Finds the server that has the room, and connects to it: the server of the URL, the primary that
-//! sentinels name, or the node of a cluster that has the room's slot.
+//! Locates and connects to the primary that stores the room.
+//!
+//! The primary is the server in the URL, the server that the sentinels report, or the cluster node that owns
+//! the room's hash slot.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,19 +21,20 @@ use crate::{
     url::Address,
 };
 
-/// A cluster redirects once, unless it is being changed.
+/// Maximum number of `MOVED` redirections to follow. A cluster redirects only once, unless it is being
+/// reconfigured.
 const MAX_REDIRECTIONS: usize = 5;
 
-/// The server that has the room.
+/// A connection to the primary that stores the room's keys, with information about that server.
 pub(crate) struct Primary {
     pub(crate) connection: Connection,
     pub(crate) server: Server,
     pub(crate) identity: Identity,
-    /// Host and port, for messages.
+    /// Host and port of the server, for use in log and error messages.
     pub(crate) address: String,
 }
 
-/// The settings for connecting to a server.
+/// Locates and connects to the primary that stores the room's keys.
 #[derive(Clone)]
 pub(crate) struct Search {
     pub(crate) endpoint: Arc<Endpoint>,
@@ -40,27 +43,29 @@ pub(crate) struct Search {
     pub(crate) answer_within: Duration,
 }
 
-/// A server's answer to the question whether it has the room.
+/// The result of asking a server whether it stores the room's keys.
 enum Answer {
     Here(Box<Primary>),
     Moved(Address),
 }
 
 impl Search {
-    /// Connects to the server that has the room. `nodes` are those of the cluster that are known from
-    /// earlier, since the ones in the URL may be gone.
-    pub(crate) async fn find(&self, nodes: Vec<Address>) -> Result<Primary, OpenError> {
-        let mut answer = match &self.endpoint.sentinels {
+    /// Connects to the primary that stores the room's keys.
+    ///
+    /// `known_nodes` are cluster nodes discovered earlier. They are tried as well, because the nodes in the
+    /// URL may no longer exist.
+    pub(crate) async fn find(&self, known_nodes: Vec<Address>) -> Result<Primary, OpenError> {
+        let mut result = match &self.endpoint.sentinels {
             Some(sentinels) => {
                 let primary = sentinel::find_primary(&self.endpoint, sentinels, self.connect_within).await?;
                 self.ask_at(&primary).await?
             }
-            None => self.ask_any(nodes).await?,
+            None => self.ask_any(known_nodes).await?,
         };
         for _ in 0..MAX_REDIRECTIONS {
-            match answer {
+            match result {
                 Answer::Here(primary) => return Ok(*primary),
-                Answer::Moved(address) => answer = self.ask_at(&address).await?,
+                Answer::Moved(address) => result = self.ask_at(&address).await?,
             }
         }
         Err(OpenError::Unavailable(
@@ -68,20 +73,21 @@ impl Search {
         ))
     }
 
-    /// The first answer of any node. One that is cut off from its cluster gives none.
+    /// Probes the servers in the URL and `nodes` concurrently, and returns the first successful result. A
+    /// node that is partitioned from its cluster returns an error.
     async fn ask_any(&self, mut nodes: Vec<Address>) -> Result<Answer, OpenError> {
         nodes.extend(self.endpoint.more_nodes.iter().cloned());
-        let mut questions = JoinSet::new();
+        let mut probes = JoinSet::new();
         let search = self.clone();
-        questions.spawn(async move { search.ask(search.endpoint.client()).await });
+        probes.spawn(async move { search.ask(search.endpoint.client()).await });
         for node in nodes {
             let search = self.clone();
-            questions.spawn(async move { search.ask_at(&node).await });
+            probes.spawn(async move { search.ask_at(&node).await });
         }
         let mut failure = None;
-        while let Some(answer) = questions.join_next().await {
-            match answer.expect("the task neither panics nor is cancelled") {
-                Ok(answer) => return Ok(answer),
+        while let Some(result) = probes.join_next().await {
+            match result.expect("the task neither panics nor is cancelled") {
+                Ok(result) => return Ok(result),
                 Err(error @ OpenError::Unusable(_)) => failure = Some(error),
                 Err(error) => failure = failure.or(Some(error)),
             }
@@ -96,7 +102,8 @@ impl Search {
         self.ask(client).await
     }
 
-    /// Connects to a server, checks that it can hold a log, and asks whether it has the room.
+    /// Connects to a server, checks that it is suitable for the log, and determines whether it stores the
+    /// room's keys.
     async fn ask(&self, client: Client) -> Result<Answer, OpenError> {
         let address = client.get_connection_info().addr().to_string();
         let mut connection = Connection::open(
@@ -135,11 +142,12 @@ impl Search {
         Ok(Answer::Here(Box::new(Primary { connection, server, identity, address })))
     }
 
-    /// The node that has the room's slot, if it is another one.
+    /// Returns the address of the cluster node that owns the room's hash slot, or `None` if the connected
+    /// node owns it.
     async fn owner(&self, connection: &mut Connection, address: &str) -> Result<Option<Address>, OpenError> {
-        let mut question = redis::cmd("EXISTS");
-        question.arg(self.keys.head(ShardId::DIRECTORY));
-        let Err(error) = question.query_async::<u64>(connection).await else { return Ok(None) };
+        let mut command = redis::cmd("EXISTS");
+        command.arg(self.keys.head(ShardId::DIRECTORY));
+        let Err(error) = command.query_async::<u64>(connection).await else { return Ok(None) };
         let asked = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let moved = error.redirect_node().filter(|_| error.code() == Some("MOVED"));
         match moved.and_then(|(owner, _)| Address::parse_redirection(owner, asked)) {
@@ -149,27 +157,29 @@ impl Search {
     }
 }
 
-/// Whether the server belongs to a cluster. Clusters behind a proxy do not say so, but refuse commands
-/// with keys of several slots all the same. Not all of them: some proxies ask each shard whether its keys
-/// exist, but none reads streams of several shards at once.
+/// Returns whether the server is part of a cluster, by testing whether it rejects a cross-slot command.
+///
+/// Clusters behind a proxy do not report cluster mode. The test uses `XREAD`, because some proxies split
+/// `EXISTS` across shards but none splits `XREAD`.
 async fn is_in_cluster(connection: &mut Connection) -> Result<bool, RedisError> {
-    let mut question = redis::cmd("XREAD");
-    question.arg("COUNT").arg(1).arg("STREAMS").arg(&Keys::in_two_slots()).arg(0).arg(0);
-    match question.query_async::<Value>(connection).await {
+    let mut command = redis::cmd("XREAD");
+    command.arg("COUNT").arg(1).arg("STREAMS").arg(&Keys::in_two_slots()).arg(0).arg(0);
+    match command.query_async::<Value>(connection).await {
         Ok(_) => Ok(false),
         Err(error) if matches!(error.code(), Some("CROSSSLOT" | "MOVED")) => Ok(true),
         Err(error) => Err(error),
     }
 }
 
-/// The nodes of the cluster; none if this user may not ask.
+/// Returns the addresses of all cluster nodes. The list is empty if `CLUSTER SLOTS` fails, for example
+/// because the user has no permission for it.
 pub(crate) async fn cluster_nodes(connection: &mut Connection, address: &str) -> Vec<Address> {
     let asked = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let answer = redis::cmd("CLUSTER").arg("SLOTS").query_async::<Vec<Vec<Value>>>(connection).await;
-    let mut nodes: Vec<Address> = answer
+    let reply = redis::cmd("CLUSTER").arg("SLOTS").query_async::<Vec<Vec<Value>>>(connection).await;
+    let mut nodes: Vec<Address> = reply
         .unwrap_or_default()
         .into_iter()
-        // Each range of slots: its first and last, then its nodes.
+        // Each slot range consists of its first slot, its last slot, and then its nodes.
         .flat_map(|range| range.into_iter().skip(2))
         .filter_map(|node| {
             let Value::Array(node) = node else { return None };

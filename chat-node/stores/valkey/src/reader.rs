@@ -24,26 +24,28 @@ use crate::{
     transport::Connection,
 };
 
-/// Time for which the server waits for new entries before it returns an empty answer.
+/// Time in milliseconds for which `XREAD` waits for new entries before it returns an empty reply.
 const BLOCK_MS: usize = 1_000;
 
-/// Maximum number of entries per stream in one answer.
+/// Maximum number of entries that one `XREAD` returns for each stream.
 const COUNT: usize = 128;
 
-/// Identifies an entry by the checksum of its bytes and its time. The time is needed because two
-/// histories may have the same bytes at the same index.
+/// An entry's payload checksum and its timestamp in milliseconds, which together identify the entry.
+///
+/// The timestamp is needed because the same payload may be appended at the same index again after data loss.
 pub(crate) type Fingerprint = (u32, u64);
 
 pub struct ValkeyReader {
     connections: Arc<Connections>,
-    /// The last entry of each shard that was read, with its fingerprint once that is known.
+    /// Index of the last entry read from each shard, with the entry's fingerprint if it is known.
     after: Vec<(Index, Option<Fingerprint>)>,
     connection: Option<(Connection, u64)>,
     /// The key of each shard's stream.
     logs: Vec<String>,
-    /// The hints that this connection has read. Another server has other ids.
+    /// Read position in the streams that notify this chat node of new entries. It is reset on reconnect,
+    /// because stream IDs differ between servers.
     hints: Option<HintCursor>,
-    /// Whether the store may have entries whose hints will not come again.
+    /// Whether the store may contain unread entries for which no further notification will arrive.
     is_behind: bool,
 }
 
@@ -65,13 +67,14 @@ impl ValkeyReader {
         self.connections.verified(identity);
         self.logs =
             (0..).map(|shard| self.connections.keys.log(ShardId(shard))).take(self.after.len()).collect();
-        (self.hints, self.is_behind) = (None, true);
+        self.hints = None;
+        self.is_behind = true;
         self.connection = Some((connection.clone(), epoch));
         Ok(connection)
     }
 
-    /// Checks that the store still holds the last entry that this node received of each shard,
-    /// unchanged.
+    /// Checks that the store still contains the last entry that this chat node read from each shard, and that
+    /// the entry is unchanged.
     async fn verify_history(&mut self, connection: &mut Connection) -> Result<(), StoreError> {
         let mut pipeline = redis::pipe();
         for (shard, (index, _)) in (0..).map(ShardId).zip(&self.after) {
@@ -102,9 +105,10 @@ impl ValkeyReader {
         Ok(())
     }
 
-    /// Begins a new lineage if the server process or its history is another one, since that may have
-    /// lost entries that no node here knows of. So a position in the lost history is never mistaken for
-    /// one in the new history.
+    /// Loads each shard's lineage, and starts a new lineage if the server has restarted or failed over.
+    ///
+    /// Such a server may have lost entries that no running chat node has read. The new lineage ensures that
+    /// positions in the lost part of the log are never confused with new positions.
     async fn open_lineages(
         &self,
         connection: &mut Connection,
@@ -119,17 +123,18 @@ impl ValkeyReader {
                 .query_async(connection)
                 .await
                 .map_err(|error| self.connections.classify(&error))?;
-            let [Some(run), Some(present), history] = &head[..] else { return Err(self.emptied_error()) };
-            let present: u32 = present.parse().map_err(|_| unexpected("HMGET"))?;
-            let lineage = if **run == *identity.run && history.as_deref() == Some(&*identity.history) {
-                u64::from(present)
+            let [Some(run), Some(current), history] = &head[..] else { return Err(self.emptied_error()) };
+            let current: u32 = current.parse().map_err(|_| unexpected("HMGET"))?;
+            let is_same_server = **run == *identity.run && history.as_deref() == Some(&*identity.history);
+            let lineage = if is_same_server {
+                u64::from(current)
             } else {
-                let next = self.next_lineage(connection, present).await?;
+                let next = self.next_lineage(connection, current).await?;
                 LINEAGE
                     .key(self.connections.keys.head(shard))
                     .key(self.connections.keys.log(shard))
                     .arg(&*identity.run)
-                    .arg(present)
+                    .arg(current)
                     .arg(next)
                     .arg(Entry::encode_proposals(&[Proposal::begins_lineage(Lineage(next))]))
                     .arg(&*identity.history)
@@ -142,15 +147,17 @@ impl ValkeyReader {
         Ok(())
     }
 
-    /// A lineage number that was never used before, even by a lineage that the store has lost: the
-    /// server's time in seconds.
-    async fn next_lineage(&self, connection: &mut Connection, present: u32) -> Result<u32, StoreError> {
+    /// Returns an unused number for the log's next lineage, which starts after possible data loss.
+    ///
+    /// The number is based on the server's time in seconds, so it also differs from lineages that the store
+    /// has lost.
+    async fn next_lineage(&self, connection: &mut Connection, current: u32) -> Result<u32, StoreError> {
         let time: Vec<u64> = redis::cmd("TIME")
             .query_async(connection)
             .await
             .map_err(|error| self.connections.classify(&error))?;
         let now_ms = time.first().map_or(0, |seconds| seconds.saturating_mul(1000));
-        Ok(Lineage(present).next(now_ms).0)
+        Ok(Lineage(current).next(now_ms).0)
     }
 
     fn emptied_error(&self) -> StoreError {
@@ -162,27 +169,28 @@ impl ValkeyReader {
 
     async fn read(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
         let mut connection = self.connection().await?;
-        let answer = self.read_command(Some(BLOCK_MS)).query_async(&mut connection).await;
-        let answer = answer.map_err(|error| self.connections.classify(&error))?;
-        self.take_entries(&connection, answer).await
+        let reply = self.read_command(Some(BLOCK_MS)).query_async(&mut connection).await;
+        let reply = reply.map_err(|error| self.connections.classify(&error))?;
+        self.take_entries(&connection, reply).await
     }
 
-    /// Sends the wait and the read together, so that a hint costs no round trip.
+    /// Waits up to `timeout` for a notification of new entries, then reads them. Both commands are pipelined
+    /// to save a round trip.
     async fn read_after_hint(&mut self, node: Incarnation, timeout: Duration) -> Result<Batch, StoreError> {
         let mut connection = self.connection().await?;
         let read = self.read_command(None);
         let failed = |error| self.connections.classify(&error);
-        let (is_by_timer, answer) = if self.is_behind {
+        let (is_by_timer, reply) = if self.is_behind {
             (false, read.query_async(&mut connection).await.map_err(failed)?)
         } else {
             let hints = self.hints.get_or_insert_with(|| HintCursor::new(&self.connections.keys, node));
             let mut pipeline = redis::pipe();
             pipeline.add_command(hints.wait(timeout)).add_command(read);
-            let (hint, answer): (Value, Value) =
+            let (hint, reply): (Value, Value) =
                 pipeline.query_async(&mut connection).await.map_err(failed)?;
-            (!hints.advance(&hint)?, answer)
+            (!hints.advance(&hint)?, reply)
         };
-        Ok(Batch { entries: self.take_entries(&connection, answer).await?, is_by_timer })
+        Ok(Batch { entries: self.take_entries(&connection, reply).await?, is_by_timer })
     }
 
     fn read_command(&self, block_ms: Option<usize>) -> Cmd {
@@ -197,12 +205,12 @@ impl ValkeyReader {
     async fn take_entries(
         &mut self,
         connection: &Connection,
-        answer: Value,
+        reply: Value,
     ) -> Result<Vec<StoredEntry>, StoreError> {
         self.is_behind = false;
-        let streams = match answer {
+        let streams = match reply {
             Value::Nil => {
-                // Nothing waits for a confirmation.
+                // There are no new entries, so none is waiting for confirmation by replicas.
                 self.connections.confirmations.record(self.after.iter().map(|(index, _)| *index), None);
                 return Ok(Vec::new());
             }
@@ -238,12 +246,14 @@ impl ValkeyReader {
         self.connections.confirmations.interrupt();
     }
 
-    /// Waits until replicas have these entries, if the store's URL asks for it. Otherwise they are not
-    /// delivered yet, and are read again.
+    /// Waits until the required replicas have confirmed the entries up to `last_read`. Returns immediately if
+    /// the URL requires no confirmation.
+    ///
+    /// On failure, the entries are not delivered and will be read again.
     async fn wait_for_replicas(
         &self,
         connection: &Connection,
-        after: &[(Index, Option<Fingerprint>)],
+        last_read: &[(Index, Option<Fingerprint>)],
     ) -> Result<(), StoreError> {
         let connections = &self.connections;
         let copies = connections.copies();
@@ -253,7 +263,7 @@ impl ValkeyReader {
         let shortage = replication::shortage(connection, &connections.keys, copies)
             .await
             .map_err(|error| connections.classify(&error))?;
-        connections.confirmations.record(after.iter().map(|(index, _)| *index), shortage.clone());
+        connections.confirmations.record(last_read.iter().map(|(index, _)| *index), shortage.clone());
         shortage.map_or(Ok(()), |shortage| Err(StoreError::Refused(Reason::StoreReadOnly, shortage)))
     }
 }
@@ -277,10 +287,10 @@ pub(crate) fn fingerprint(entry: &StoredEntry) -> Fingerprint {
     (crc32c::crc32c(&entry.payload), entry.time_ms)
 }
 
-/// Parses entries in the format of XRANGE and XREAD: `[[id, [name, value, …]], …]`.
-pub(crate) fn entries(shard: ShardId, found: Value) -> Result<Vec<StoredEntry>, StoreError> {
-    let Value::Array(found) = found else { return Err(unexpected("XRANGE")) };
-    found.into_iter().map(|one| entry(shard, one).ok_or_else(|| unexpected("XRANGE"))).collect()
+/// Parses log entries from an `XRANGE` or `XREAD` reply of the form `[[id, [name, value, …]], …]`.
+pub(crate) fn entries(shard: ShardId, reply: Value) -> Result<Vec<StoredEntry>, StoreError> {
+    let Value::Array(reply) = reply else { return Err(unexpected("XRANGE")) };
+    reply.into_iter().map(|value| entry(shard, value).ok_or_else(|| unexpected("XRANGE"))).collect()
 }
 
 fn entry(shard: ShardId, value: Value) -> Option<StoredEntry> {
@@ -300,7 +310,7 @@ fn entry(shard: ShardId, value: Value) -> Option<StoredEntry> {
 
 pub(crate) fn unexpected(command: &str) -> StoreError {
     OpenError::Unusable(format!(
-        "the store's answer to {command} is not a log: another program uses the keys of this room"
+        "the store's reply to {command} has an unexpected format: another program uses the keys of this room"
     ))
     .into()
 }

@@ -1,4 +1,4 @@
-//! Lua scripts that the server runs atomically. They are part of the program, so nodes of two
+//! Lua scripts that the server runs atomically. They are embedded in the binary, so chat nodes of different
 //! versions can share a store.
 
 use std::sync::LazyLock;
@@ -7,9 +7,9 @@ use redis::{FromRedisValue, RedisError, ToRedisArgs};
 
 use crate::transport::Connection;
 
-/// Version of the format of keys and entries. A program refuses a version that it does not know.
+/// Version of the format of keys and entries. A store with an unknown version is rejected.
 pub(crate) const FORMAT: u64 = 1;
-/// The version of a shard whose active snapshot is in pieces.
+/// Format version of a shard whose active snapshot is split across several keys.
 pub(crate) const FORMAT_WITH_PIECES: u64 = 2;
 
 macro_rules! script {
@@ -49,7 +49,8 @@ impl Script {
         call
     }
 
-    /// Whether the server has run this script since it started.
+    /// Returns whether this script is in the server's script cache. The check runs the script if it is
+    /// cached.
     pub(crate) async fn is_known(&self, connection: &mut Connection) -> Result<bool, RedisError> {
         match self.call().run::<redis::Value>("EVALSHA", &self.hash, connection).await {
             Ok(_) => Ok(true),
@@ -59,7 +60,7 @@ impl Script {
     }
 }
 
-/// A call of a script with its keys and arguments.
+/// A script invocation with its keys and arguments.
 pub(crate) struct Call<'a> {
     script: &'a Script,
     keys: Vec<String>,
@@ -77,8 +78,9 @@ impl Call<'_> {
         self
     }
 
-    /// Runs the script. Sends its source only to a server that does not know it yet. That needs no
-    /// permission for SCRIPT, which some hosted services forbid.
+    /// Runs the script with `EVALSHA`, and falls back to `EVAL` if the server has not cached it.
+    ///
+    /// This avoids the `SCRIPT` command, which some hosted services forbid.
     pub(crate) async fn invoke_async<T: FromRedisValue>(
         &self,
         connection: &mut Connection,
@@ -87,7 +89,7 @@ impl Call<'_> {
             Err(error) if error.code() == Some("NOSCRIPT") => {
                 self.run("EVAL", &self.script.source, connection).await
             }
-            answer => answer,
+            result => result,
         }
     }
 

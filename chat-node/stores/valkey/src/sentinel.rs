@@ -17,22 +17,23 @@ use crate::{
     url::{Address, Sentinels},
 };
 
-/// The primary that most of the sentinels name. One sentinel alone may be cut off from the others,
-/// and know only the previous primary.
+/// Queries all sentinels and returns the primary address that most of them report.
+///
+/// A single sentinel is not enough, because it may be partitioned and still report the previous primary.
 pub(crate) async fn find_primary(
     endpoint: &Arc<Endpoint>,
     sentinels: &Sentinels,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<Address, OpenError> {
-    let mut questions = JoinSet::new();
+    let mut queries = JoinSet::new();
     for sentinel in sentinels.addresses.clone() {
         let (endpoint, sentinels) = (Arc::clone(endpoint), sentinels.clone());
-        questions.spawn(async move { ask(&endpoint, &sentinels, &sentinel, within).await });
+        queries.spawn(async move { ask(&endpoint, &sentinels, &sentinel, timeout).await });
     }
     let mut votes: BTreeMap<Address, usize> = BTreeMap::new();
     let mut failure: Option<OpenError> = None;
-    while let Some(answer) = questions.join_next().await {
-        match answer.expect("the task neither panics nor is cancelled") {
+    while let Some(result) = queries.join_next().await {
+        match result.expect("the task neither panics nor is cancelled") {
             Ok(primary) => {
                 let count = votes.entry(primary.clone()).or_default();
                 *count += 1;
@@ -40,32 +41,32 @@ pub(crate) async fn find_primary(
                     return Ok(primary);
                 }
             }
-            // What a sentinel says explains more than the silence of another.
+            // Prefer a configuration error that a sentinel reported over another sentinel being unreachable.
             Err(error @ OpenError::Unusable(_)) => failure = Some(error),
             Err(error) => failure = failure.or(Some(error)),
         }
     }
     let most = votes.into_iter().max_by_key(|(_, count)| *count);
     most.map(|(primary, _)| primary)
-        .ok_or_else(|| failure.unwrap_or_else(|| OpenError::Unavailable("no sentinel answers".to_owned())))
+        .ok_or_else(|| failure.unwrap_or_else(|| OpenError::Unavailable("no sentinel responds".to_owned())))
 }
 
-/// Asks one sentinel.
+/// Asks the sentinel at `address` for the primary's address.
 async fn ask(
     endpoint: &Endpoint,
     sentinels: &Sentinels,
     address: &Address,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<Address, OpenError> {
     let logins = match &sentinels.login {
         Some(login) => vec![login.clone()],
-        // Sentinels often have no password, or that of the servers.
+        // Sentinels often have no password, or the same password as the servers.
         None => vec![RedisConnectionInfo::default(), endpoint.login()],
     };
     let mut refusal = None;
     for login in logins {
-        match ask_as(endpoint, sentinels, address, login, within).await {
-            Ok(answer) => return answer,
+        match ask_as(endpoint, sentinels, address, login, timeout).await {
+            Ok(result) => return result,
             Err(error) if refuses_login(&error) => refusal = Some(error),
             Err(error) if error.code() == Some("ERR") => {
                 return Err(OpenError::Unusable(format!(
@@ -82,7 +83,7 @@ async fn ask(
             format!("the sentinel at {address} refuses the {own} of the store's URL")
         }
         _ => format!(
-            "the sentinel at {address} requires a password, and that of the store is wrong there. Add \
+            "the sentinel at {address} requires a password, and does not accept the store's password. Add \
              ?sentinel_password=PASSWORD to the store's URL"
         ),
     }))
@@ -98,13 +99,13 @@ async fn ask_as(
     sentinels: &Sentinels,
     address: &Address,
     login: RedisConnectionInfo,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<Result<Address, OpenError>, RedisError> {
     let client = endpoint.sentinel_client(address, login)?;
-    let mut connection = Connection::open(&client, endpoint.with_ca.as_ref(), within, within).await?;
-    let mut question = redis::cmd("SENTINEL");
-    question.arg("GET-MASTER-ADDR-BY-NAME").arg(&sentinels.master);
-    let found: Option<(String, u16)> = question.query_async(&mut connection).await?;
+    let mut connection = Connection::open(&client, endpoint.with_ca.as_ref(), timeout, timeout).await?;
+    let mut command = redis::cmd("SENTINEL");
+    command.arg("GET-MASTER-ADDR-BY-NAME").arg(&sentinels.master);
+    let found: Option<(String, u16)> = command.query_async(&mut connection).await?;
     Ok(match found {
         Some((host, port)) => Ok(Address { host, port }),
         None => Err(OpenError::Unusable(format!(
@@ -115,7 +116,8 @@ async fn ask_as(
     })
 }
 
-/// The names that the sentinel knows, as a part of a sentence.
+/// Returns an error message suffix that lists the primaries monitored by the sentinel, such as `, but a, b`.
+/// The suffix is empty if no primaries are known.
 async fn known_names(connection: &mut Connection) -> String {
     let masters: Result<Vec<HashMap<String, String>>, _> =
         redis::cmd("SENTINEL").arg("MASTERS").query_async(connection).await;

@@ -1,4 +1,4 @@
-//! A server's report about itself: whether it can hold a log, and what it can lose.
+//! Inspects a server to determine whether it is suitable for the log and how durable it is.
 
 use std::sync::Arc;
 
@@ -13,22 +13,22 @@ use crate::{
     transport::Connection,
 };
 
-/// The oldest version of Redis with all commands that the scripts use.
+/// Minimum Redis version, as (major, minor), that supports all commands used by the Lua scripts.
 const MIN_REDIS: (u32, u32) = (6, 2);
-/// The oldest version that tells what replicas have flushed.
+/// Minimum Redis version that supports `WAITAOF`, which reports what the replicas have fsynced.
 const MIN_REDIS_WAITAOF: (u32, u32) = (7, 2);
 
-/// A server that can hold a log.
+/// The identity, role and durability settings that a server reports.
 pub(crate) struct Server {
-    /// `None` if the server does not tell.
+    /// ID of the server process, or `None` if the server does not report it.
     pub(crate) run_id: Option<Arc<str>>,
-    /// Empty if the server does not tell.
+    /// The server's replication ID, or an empty string if the server does not report it.
     pub(crate) replication_id: Arc<str>,
     pub(crate) is_replica: bool,
     pub(crate) settings: Settings,
 }
 
-/// The answer to INFO. Hosted services leave out parts of it.
+/// The reply to the `INFO` command. Hosted services may omit some fields.
 struct Info(String);
 
 impl Info {
@@ -37,8 +37,10 @@ impl Info {
     }
 }
 
-/// Refuses a server that could lose entries silently, and returns what it reports. `key` is one of
-/// the room's keys.
+/// Reads the server's identity, role and durability settings. Fails if the server is unsuitable, for example
+/// because it evicts keys.
+///
+/// `key` can be any key of the room, and is used to test permissions.
 pub(crate) async fn inspect(
     connection: &mut Connection,
     address: &str,
@@ -47,7 +49,7 @@ pub(crate) async fn inspect(
 ) -> Result<Server, OpenError> {
     let copies = endpoint.copies;
     let info = match redis::cmd("INFO").query_async(connection).await {
-        // The first command on a connection also shows whether the server uses TLS.
+        // The first command on a connection also reveals a TLS mismatch.
         Err(error) if !is_refusal(&error) => return Err(cannot_connect(&error, address, endpoint.tls)),
         info => Info(info.unwrap_or_default()),
     };
@@ -92,7 +94,7 @@ pub(crate) async fn inspect(
              appendonly yes there and on its replicas"
         )));
     }
-    // A service that hides an id may report zeros.
+    // A hosted service that hides an ID may report it as all zeros.
     let id = |name| info.field(name).filter(|id| id.bytes().any(|byte| byte != b'0'));
     Ok(Server {
         run_id: id("run_id").map(Into::into),
@@ -103,7 +105,7 @@ pub(crate) async fn inspect(
 }
 
 fn check_version(info: &Info, address: &str, copies: Copies) -> Result<(), OpenError> {
-    // Valkey reports here the version of Redis that it is compatible with.
+    // In this field, Valkey reports the Redis version that it is compatible with.
     let Some(version) = info.field("redis_version") else { return Ok(()) };
     let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
     let (Some(major), Some(minor)) = (numbers.next(), numbers.next()) else { return Ok(()) };
@@ -121,7 +123,8 @@ fn check_version(info: &Info, address: &str, copies: Copies) -> Result<(), OpenE
     Ok(())
 }
 
-/// A setting of the server. `None` if a hosted store does not tell.
+/// Reads a setting with `CONFIG GET`. Returns `None` if the server does not report it, as is common for
+/// hosted services.
 async fn setting(
     connection: &mut Connection,
     address: &str,
@@ -131,25 +134,28 @@ async fn setting(
     Ok(unless_refused(pair, address)?.and_then(|pair| pair.into_iter().nth(1)))
 }
 
-/// Whether the user `default` may write, see [`Settings::can_replay`].
+/// Returns whether the user `default` has the write permission that is needed to replay the append-only file.
+/// Returns `true` if this cannot be determined.
+///
+/// See [`DurabilitySettings::can_replay_aof`].
 async fn can_replay(connection: &mut Connection, address: &str, key: &str) -> Result<bool, OpenError> {
-    let mut ask = redis::cmd("ACL");
-    ask.arg("DRYRUN").arg("default").arg("XADD").arg(key).arg("*").arg("field").arg("value");
-    // Refused if the server is too old for this command, or this user has no permission to run it.
-    let answer = unless_refused(ask.query_async::<String>(connection).await, address)?;
-    Ok(answer.is_none_or(|answer| answer == "OK"))
+    let mut command = redis::cmd("ACL");
+    command.arg("DRYRUN").arg("default").arg("XADD").arg(key).arg("*").arg("field").arg("value");
+    // The command is rejected if the server is too old or this user has no permission to run it.
+    let reply = unless_refused(command.query_async::<String>(connection).await, address)?;
+    Ok(reply.is_none_or(|reply| reply == "OK"))
 }
 
-/// `None` if the server refuses the command.
-fn unless_refused<T>(answer: Result<T, RedisError>, address: &str) -> Result<Option<T>, StoreError> {
-    match answer {
-        Ok(answer) => Ok(Some(answer)),
+/// Converts the result of an optional command, mapping an unknown or forbidden command to `Ok(None)`.
+fn unless_refused<T>(result: Result<T, RedisError>, address: &str) -> Result<Option<T>, StoreError> {
+    match result {
+        Ok(reply) => Ok(Some(reply)),
         Err(error) if is_refusal(&error) => Ok(None),
         Err(error) => Err(classify(&error, address)),
     }
 }
 
-/// Whether the server does not know the command, or this user may not run it.
+/// Returns whether the error means that the command is unknown to the server or forbidden for this user.
 fn is_refusal(error: &RedisError) -> bool {
     matches!(error.code(), Some("ERR" | "NOPERM"))
 }

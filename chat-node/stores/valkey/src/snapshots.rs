@@ -1,4 +1,4 @@
-//! Snapshots in the store: uploaded next to the active one, then activated in one step.
+//! Stores snapshots. A new snapshot is uploaded alongside the active snapshot and then activated atomically.
 
 use std::borrow::Cow;
 
@@ -16,22 +16,27 @@ use crate::{
     transport::Connection,
 };
 
-/// Time after which an uploaded snapshot that was not activated expires.
+/// Time in seconds after which an uploaded snapshot expires if it was never activated.
 const UPLOAD_SECONDS: u64 = 3_600;
 
-/// Number of times as long as for other commands that a snapshot may take: it can have tens of megabytes.
+/// Factor by which the request timeout is multiplied for snapshot transfers, which can be tens of megabytes
+/// in size.
 const PATIENCE: u32 = 10;
 
-/// Size of a piece of a large snapshot. Hosted services limit requests, some to 10 MB. Part of the format: an upload
-/// takes an existing key for the same piece.
+/// Size in bytes of the pieces into which a large snapshot is split. Some hosted services limit requests to
+/// 10 MB.
 ///
-/// The server adds a header to a value, and its allocator rounds anything above 4 MiB up to 5 MiB.
+/// The size is part of the storage format, because an upload assumes that an existing key holds the same
+/// piece.
+///
+/// It is slightly below 4 MiB, because the server adds a header and its allocator rounds anything above 4 MiB
+/// up to 5 MiB.
 const PIECE_BYTES: usize = (4 << 20) - 1024;
 
-/// The level at which every node can read a snapshot in pieces.
+/// The lowest feature level at which all chat nodes can read a snapshot that is split into pieces.
 const PIECES_SINCE: FeatureLevel = FeatureLevel(4);
 
-/// Attempts to load a snapshot while other nodes replace it.
+/// Maximum number of attempts to load a snapshot when other chat nodes replace it concurrently.
 const TRIES: usize = 5;
 
 pub(crate) async fn save(
@@ -77,8 +82,8 @@ pub(crate) async fn save(
     }
     let _: String = call.invoke_async(&mut connection).await.map_err(|e| failed(&e))?;
     if is_full {
-        // A node that lags now finds its entries missing, and starts again with the snapshot. That is
-        // better than a room that nobody can write to.
+        // Free memory by trimming up to the new snapshot. A lagging chat node will find entries missing and
+        // restart from the snapshot. That is preferable to a room that accepts no writes.
         let oldest = format!("{}-0", new.meta.index);
         let _: u64 = redis::cmd("XTRIM")
             .arg(connections.keys.log(shard))
@@ -97,7 +102,7 @@ pub(crate) async fn patient_writer(connections: &Connections) -> Result<Connecti
     Ok(connection)
 }
 
-/// The key of the shard's active snapshot.
+/// Returns the key of the shard's active snapshot, or `None` if the shard has no snapshot.
 pub(crate) async fn active_key(
     connections: &Connections,
     connection: &mut Connection,
@@ -109,7 +114,8 @@ pub(crate) async fn active_key(
     Ok(key.await.map_err(|error| connections.writer_failed(&error))?.filter(|key| !key.is_empty()))
 }
 
-/// The keys and values of a snapshot in pieces. The first stands for the snapshot.
+/// Splits an encoded snapshot into key-value pairs. The first pair is the snapshot's main key, whose value is
+/// the number of pieces.
 fn in_pieces<'a>(key: &str, bytes: &'a [u8]) -> Vec<(String, Cow<'a, [u8]>)> {
     let (key, pieces) = (Keys::in_pieces(key), bytes.chunks(PIECE_BYTES));
     let mut values = vec![(key.clone(), pieces.len().to_string().into_bytes().into())];
@@ -117,8 +123,11 @@ fn in_pieces<'a>(key: &str, bytes: &'a [u8]) -> Vec<(String, Cow<'a, [u8]>)> {
     values
 }
 
-/// Uploads a value. Its key contains its checksum, so an existing key has the same value, and only
-/// its expiry is extended. Returns whether the server's memory is full.
+/// Uploads a snapshot or history chunk under an expiring key. Returns whether the server has reached its
+/// memory limit.
+///
+/// The key contains the value's checksum. If the key already exists, it therefore has the same value, and
+/// only its expiry is extended.
 pub(crate) async fn upload(
     connection: &mut Connection,
     keys: &Keys,
@@ -161,7 +170,8 @@ fn store_error(connections: &Connections, error: &StoreError) -> SnapshotError {
     SnapshotError::Store { place: connections.address(), reason: error.to_string() }
 }
 
-/// Loads a shard's active snapshot with the chunks that a start needs.
+/// Loads the shard's active snapshot and the history chunks that are needed at startup. Returns `None` if the
+/// shard has no snapshot.
 pub(crate) async fn load(
     connections: &Connections,
     shard: ShardId,
@@ -172,7 +182,8 @@ pub(crate) async fn load(
         let Some(key) = active_key(connections, &mut connection, shard).await? else { return Ok(None) };
         match load_key(connections, &mut connection, shard, &key).await? {
             Ok(found) => return Ok(Some(found)),
-            // The snapshot was replaced meanwhile, or is damaged. The next attempt shows which.
+            // The snapshot was either replaced concurrently or is corrupt. A retry succeeds only in the first
+            // case.
             Err(what) => damage = what,
         }
     }

@@ -1,4 +1,4 @@
-//! Implements the store of the shared log on top of Valkey or Redis.
+//! Implements the shared log's [`Store`] trait for Valkey and Redis.
 
 use std::{
     collections::BTreeMap,
@@ -41,16 +41,18 @@ pub struct ValkeyStore {
     leader_election: Mutex<LeaderElection>,
     started: Instant,
     feature_level: AtomicU16,
-    /// The last entry of each shard when the extents were read. A reader that starts there verifies
-    /// that the store still has it.
+    /// Index and fingerprint of each shard's last entry, recorded by [`Store::extents`]. A new reader uses
+    /// them to verify that the store has not lost those entries.
     ends: Mutex<Vec<(Index, Option<Fingerprint>)>>,
 }
 
-/// Attempts to find snapshots and the entries behind them while other nodes replace both.
+/// Maximum number of attempts to load the snapshots and the entries after them when other chat nodes replace
+/// both concurrently.
 const TRIES: usize = 5;
 
 impl ValkeyStore {
-    /// Connects, creates the room's shards if they do not exist, and loads what a node starts with.
+    /// Connects, creates the room's shards if they do not exist, and loads each shard's snapshot and range of
+    /// log indexes.
     pub async fn open(options: Options) -> Result<Opened<Self>, OpenError> {
         let connections = Arc::new(Connections::new(options));
         let store = Self {
@@ -116,7 +118,7 @@ impl ValkeyStore {
             if field(1) != shards.to_string() {
                 return Err(OpenError::Unusable(format!(
                     "the room {:?} in the store at {address} has {} shards, but {shards} are configured. The \
-                     number of shards is fixed: configure {}, or name another room",
+                     number of shards is fixed: configure {}, or use another room name",
                     self.connections.options.room,
                     field(1),
                     field(1)
@@ -128,9 +130,11 @@ impl ValkeyStore {
         Ok(())
     }
 
-    /// Records the last entries. Must use the connection on which the extents were read, and thus
-    /// the same server process: the reader's entries continue the loaded data only if these entries
-    /// are still there.
+    /// Records the fingerprint of each shard's last entry, so that the reader can detect data loss after
+    /// startup.
+    ///
+    /// `connection` must be the connection on which `extents` were read, so that both come from the same
+    /// server process.
     async fn note_ends(&self, connection: &mut Connection, extents: &[Extent]) -> Result<(), StoreError> {
         let mut pipeline = redis::pipe();
         for (shard, extent) in self.shards().zip(extents) {
@@ -148,7 +152,7 @@ impl ValkeyStore {
     }
 }
 
-/// Whether these encoded proposals may lead to less history.
+/// Returns whether any of the encoded proposals in `payload` may free space by deleting message history.
 fn makes_space(payload: &[u8]) -> bool {
     let entry = Entry::decode_proposals(Index(0), 0, payload);
     entry.is_ok_and(|entry| entry.proposals.iter().any(|proposal| proposal.command.makes_space()))
@@ -184,14 +188,14 @@ impl Store for ValkeyStore {
                 .arg("COUNT")
                 .arg(1);
         }
-        let answers: Vec<Value> = pipeline
+        let replies: Vec<Value> = pipeline
             .query_async(&mut connection)
             .await
             .map_err(|error| self.connections.writer_failed(&error))?;
-        let mut answers = answers.into_iter();
+        let mut replies = replies.into_iter();
         let mut extents = Vec::new();
         for shard in self.shards() {
-            let (Some(head), Some(oldest)) = (answers.next(), answers.next()) else {
+            let (Some(head), Some(oldest)) = (replies.next(), replies.next()) else {
                 return Err(unexpected("HMGET"));
             };
             let head: Vec<u64> = redis::from_redis_value(head).map_err(|_| unexpected("HMGET"))?;
@@ -200,7 +204,8 @@ impl Store for ValkeyStore {
             extents.push(Extent { first, last: Index(last), snapshot: Index(snapshot) });
         }
         self.note_ends(&mut connection, &extents).await?;
-        // A node that starts delivers these entries without reading them through the reader.
+        // A starting chat node delivers these entries without going through the reader, so wait for the
+        // replicas here.
         let shortage = replication::shortage(&connection, &self.connections.keys, self.connections.copies())
             .await
             .map_err(|error| self.connections.writer_failed(&error))?;
@@ -258,8 +263,8 @@ impl Store for ValkeyStore {
         after: Index,
         bytes: usize,
     ) -> Result<Vec<StoredEntry>, StoreError> {
-        // Under load an entry has about ten thousand bytes, so an answer may be several times
-        // larger than requested.
+        // `XRANGE` limits the number of entries, not their size. Under load an entry has about 10 kB, so the
+        // reply may be several times larger than requested.
         let count = (bytes >> 14).max(1);
         let (mut connection, _) = self.connections.writer().await?;
         let found: Value = redis::cmd("XRANGE")
@@ -286,21 +291,21 @@ impl Store for ValkeyStore {
         let heartbeat_request = self.leader_election().heartbeat_request(incarnation, self.started.elapsed());
         let mut call = HEARTBEAT.key(self.connections.keys.nodes());
         call.arg(incarnation.0).arg(heartbeat_request.take_over_from.as_deref().unwrap_or("-"));
-        for gone in &heartbeat_request.expired_peers {
-            call.arg(gone.0);
+        for expired in &heartbeat_request.expired_peers {
+            call.arg(expired.0);
         }
         if self.feature_level.load(Ordering::Relaxed) >= Hint::SINCE.0 {
             let keys = &self.connections.keys;
             call.key(keys.hints_for(incarnation)).key(keys.hints_for_all());
-            for gone in &heartbeat_request.expired_peers {
-                call.key(keys.hints_for(*gone));
+            for expired in &heartbeat_request.expired_peers {
+                call.key(keys.hints_for(*expired));
             }
         }
-        let answer: Vec<String> = call
+        let reply: Vec<String> = call
             .invoke_async(&mut connection)
             .await
             .map_err(|error| self.connections.writer_failed(&error))?;
-        let (leader, nodes) = answer.split_first().ok_or_else(|| unexpected("HGETALL"))?;
+        let (leader, nodes) = reply.split_first().ok_or_else(|| unexpected("HGETALL"))?;
         let counts: BTreeMap<Incarnation, u64> = nodes
             .chunks_exact(2)
             .filter_map(|pair| Some((Incarnation(pair[0].parse().ok()?), pair[1].parse().ok()?)))

@@ -1,5 +1,5 @@
-//! A real server on this host, for tests. It can be stopped, killed, and restarted with the same
-//! data. [`sentinels`] watch over several of them, or they form a [`cluster`].
+//! Runs a local Valkey server for tests. It can be stopped, killed, and restarted with the same data. See
+//! [`sentinels`] and [`cluster`] for setups with several servers.
 
 pub mod cluster;
 pub mod sentinels;
@@ -16,9 +16,10 @@ use harness::{process::Process, valkey};
 
 use crate::{Options, ValkeyStore};
 
-/// A server with its own data directory. Dropping it removes both.
+/// A Valkey server process with a temporary data directory. Dropping this value kills the process and deletes
+/// the directory.
 pub struct TestServer {
-    // First, so that it ends before its directory is removed.
+    // Declared first, so that the process is killed before its directory is deleted.
     process: Option<Process>,
     directory: tempfile::TempDir,
     address: SocketAddr,
@@ -26,7 +27,7 @@ pub struct TestServer {
 }
 
 impl TestServer {
-    /// Starts a server that flushes every write before it answers.
+    /// Starts a server that fsyncs every write before it replies.
     pub fn start() -> Self {
         Self::start_with(&["--appendonly", "yes", "--appendfsync", "always"])
     }
@@ -41,7 +42,7 @@ impl TestServer {
         server
     }
 
-    /// Options of the room `lounge`.
+    /// Returns store options for the test room `lounge` on this server.
     pub fn options(&self, shards: u16) -> Options {
         let options = Options::new(self.files(), "lounge".to_owned(), shards);
         Options { connect_within: PATIENCE, answer_within: PATIENCE, ..options }
@@ -49,12 +50,12 @@ impl TestServer {
 
     pub fn client(&self) -> Option<redis::Connection> {
         let mut connection = connect(&self.url())?;
-        // Refused while the server loads its data.
+        // `PING` fails while the server is loading its data.
         let _: String = redis::cmd("PING").query(&mut connection).ok()?;
         Some(connection)
     }
 
-    /// Sends a command that must succeed, on a connection of its own.
+    /// Runs a command on a new connection and returns the reply. Panics if the command fails.
     pub fn execute<T: redis::FromRedisValue>(&self, command: &str, arguments: &[&str]) -> T {
         let answer =
             redis::cmd(command).arg(arguments).query(&mut self.client().expect("the server answers"));
@@ -65,13 +66,13 @@ impl TestServer {
         let () = self.execute("CONFIG", &["SET", name, value]);
     }
 
-    /// A setting of the server.
+    /// Returns the value of a server setting, read with `CONFIG GET`.
     pub fn setting(&self, name: &str) -> String {
         let (_, value): (String, String) = self.execute("CONFIG", &["GET", name]);
         value
     }
 
-    /// A line of the server's INFO.
+    /// Returns the value of a field in the server's `INFO` output, or `None` if it is unavailable.
     pub fn report(&self, section: &str, name: &str) -> Option<String> {
         let report: String = redis::cmd("INFO").arg(section).query(&mut self.client()?).ok()?;
         let line = report.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
@@ -82,7 +83,8 @@ impl TestServer {
         self.report("replication", "role").as_deref() == Some("slave")
     }
 
-    /// Whether the server is new enough for `?flushedReplicas`.
+    /// Returns whether the server is new enough for `WAITAOF`, which the URL option `flushedReplicas`
+    /// requires.
     pub fn reports_flushes(&self) -> bool {
         let version = self.report("server", "redis_version").expect("its version");
         ["7.2", "7.4", "8."].iter().any(|new| version.starts_with(new))
@@ -93,13 +95,13 @@ impl TestServer {
         let () = self.execute("SAVE", &[]);
     }
 
-    /// Makes this server a replica.
+    /// Makes this server a replica of `primary`.
     pub fn follow(&self, primary: &Self) {
         let (ip, port) = (primary.address.ip().to_string(), primary.address.port().to_string());
         let () = self.execute("REPLICAOF", &[&ip, &port]);
     }
 
-    /// Waits until this replica has all data that its primary has by now.
+    /// Waits until this replica has received everything that `primary` has written so far.
     pub fn wait_for_data(&self, primary: &Self) {
         let offset = |server: &Self, name| {
             server.report("replication", name).and_then(|offset| offset.parse::<u64>().ok())
@@ -108,7 +110,7 @@ impl TestServer {
         until("the replica has the data of its primary", || offset(self, "slave_repl_offset") >= written);
     }
 
-    /// Makes this replica a primary with all data that the present primary has by now.
+    /// Promotes this replica to primary after it has caught up with `primary`.
     pub fn replace(&self, primary: &Self) {
         self.wait_for_data(primary);
         let () = self.execute("REPLICAOF", &["NO", "ONE"]);
@@ -144,9 +146,9 @@ impl StoreServer for TestServer {
 
     fn run(&mut self) {
         let ip = self.address.ip().to_string();
-        // Other servers would see the address that the kernel chooses for connections.
+        // Without these options, other servers would see the source address that the kernel chooses.
         let mut arguments = vec!["--replica-announce-ip", &ip, "--cluster-announce-ip", &ip];
-        // By default replicas wait some seconds for others that may join them.
+        // By default, the primary delays a full sync by a few seconds in case more replicas connect.
         arguments.extend(["--repl-diskless-sync-delay", "0"]);
         // The path is relative to the server's directory.
         arguments.extend(["--logfile", "log"]);
@@ -166,7 +168,7 @@ impl StoreServer for TestServer {
     }
 
     fn values(&self) -> Vec<Vec<u8>> {
-        // The dump of a stream has entries that were trimmed.
+        // Read streams with `XRANGE`, because their `DUMP` still contains trimmed entries.
         const READ_ALL: &str = "local values = {}
             for _, key in ipairs(redis.call('KEYS', '*')) do
                 if redis.call('TYPE', key).ok == 'stream' then
@@ -210,7 +212,7 @@ impl StoreSetup for TestServer {
     }
 }
 
-/// A connection whose commands fail if the server does not answer them in time.
+/// Opens a blocking connection with read and write timeouts. Returns `None` if the server is unreachable.
 fn connect(url: &str) -> Option<redis::Connection> {
     let connection =
         redis::Client::open(url).ok()?.get_connection_with_timeout(Duration::from_secs(1)).ok()?;

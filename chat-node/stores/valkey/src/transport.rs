@@ -1,5 +1,7 @@
-//! A connection to one server. The library's TLS takes only CAs, and not a server's own certificate, so with a CA file
-//! the handshake is made here.
+//! A connection to one server.
+//!
+//! The `redis` crate can only trust CA certificates, not a server's own certificate. If a CA file is
+//! configured, this module therefore performs the TLS handshake itself.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -19,8 +21,8 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 #[derive(Clone)]
 pub(crate) struct Connection {
     multiplexed: MultiplexedConnection,
-    /// The task that has the socket, unless the library runs it. It ends with the last clone, even if answers are
-    /// outstanding.
+    /// The task that drives the socket, or `None` if the `redis` crate runs that task. Dropping the last
+    /// clone aborts the task, even if replies are outstanding.
     _driver: Option<Arc<JoinSet<()>>>,
 }
 
@@ -28,12 +30,12 @@ impl Connection {
     pub(crate) async fn open(
         client: &Client,
         tls: Option<&Arc<ClientConfig>>,
-        connect_within: Duration,
-        answer_within: Duration,
+        connect_timeout: Duration,
+        request_timeout: Duration,
     ) -> Result<Self, RedisError> {
         let config = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(connect_within))
-            .set_response_timeout(Some(answer_within));
+            .set_connection_timeout(Some(connect_timeout))
+            .set_response_timeout(Some(request_timeout));
         let info = client.get_connection_info();
         let (Some(tls), ConnectionAddr::TcpTls { host, port, .. }) = (tls, info.addr()) else {
             let multiplexed = client.get_multiplexed_async_connection_with_config(&config).await?;
@@ -43,7 +45,7 @@ impl Connection {
             let stream = handshake(host, *port, tls).await?;
             MultiplexedConnection::new_with_config(info.redis_settings(), stream, config).await
         };
-        let connected = time::timeout(connect_within, connecting).await;
+        let connected = time::timeout(connect_timeout, connecting).await;
         let (multiplexed, driver) = connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         let mut task = JoinSet::new();
         task.spawn(driver);
@@ -55,7 +57,8 @@ impl Connection {
     }
 }
 
-/// Tries all addresses of the host at once, as the library does.
+/// Opens a TLS connection to `host`. Like the `redis` crate, it tries all resolved addresses concurrently and
+/// uses the first that succeeds.
 async fn handshake(host: &str, port: u16, tls: &Arc<ClientConfig>) -> io::Result<TlsStream<TcpStream>> {
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     let attempt = |address| {

@@ -1,32 +1,32 @@
-//! Parses the store's URL: a server, nodes of a cluster, or sentinels that know the server. Accepts the spellings of
-//! the clients that people know.
+//! Parses the store's URL, which refers to a single server, to cluster nodes or to sentinels. Accepts the URL
+//! formats of common client libraries.
 
 use redis::{ConnectionInfo, IntoConnectionInfo, RedisConnectionInfo};
 
 use crate::replication::Copies;
 
-/// Ports of servers and sentinels whose URL names none.
+/// Server port to use if the URL specifies none.
 const SERVER_PORT: u16 = 6_379;
 const SENTINEL_PORT: u16 = 26_379;
 
-/// More replicas than any store has that people run.
+/// Maximum number of replicas that the URL may require. It is higher than any realistic deployment needs.
 const MAX_COPIES: u16 = 100;
 
 pub(crate) struct StoreUrl {
-    /// The server and how to sign in there. If there are sentinels, its address is a placeholder.
+    /// The server's address and login. With Sentinel, the address is a placeholder.
     pub(crate) server: ConnectionInfo,
-    /// Further nodes of the cluster that the server belongs to.
+    /// Additional nodes of the server's cluster that the URL lists.
     pub(crate) more_nodes: Vec<Address>,
     pub(crate) sentinels: Option<Sentinels>,
     pub(crate) copies: Copies,
 }
 
-/// Sentinels, and the name under which they monitor the room's primary.
+/// The addresses and login of the sentinels, and the name under which they monitor the primary.
 #[derive(Clone)]
 pub(crate) struct Sentinels {
     pub(crate) addresses: Vec<Address>,
     pub(crate) master: String,
-    /// How to sign in to the sentinels, if it is not as to the server.
+    /// The login for the sentinels, or `None` if the URL specifies no separate login for them.
     pub(crate) login: Option<RedisConnectionInfo>,
 }
 
@@ -56,26 +56,28 @@ impl Address {
         (!host.is_empty()).then(|| Self { host: host.to_owned(), port })
     }
 
-    /// Parses the address in a redirection of a cluster: `HOST:PORT`, also with an IPv6 address. A
-    /// cluster that does not know its own host leaves it out, and means the one that was asked.
-    pub(crate) fn parse_redirection(text: &str, asked: &str) -> Option<Self> {
+    /// Parses the `HOST:PORT` address in a cluster redirection. The host may be an IPv6 address.
+    ///
+    /// A cluster node that does not know its own host omits it. In that case `queried_host` is used.
+    pub(crate) fn parse_redirection(text: &str, queried_host: &str) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
-        let host = if matches!(host, "" | "?") { asked } else { host };
+        let host = if matches!(host, "" | "?") { queried_host } else { host };
         Some(Self { host: host.to_owned(), port: port.parse().ok()? })
     }
 }
 
-/// A problem with a URL. The texts continue a sentence that begins with the URL, and contain
-/// nothing of it that may be secret.
+/// An error from parsing the store's URL. It never contains parts of the URL that may be secret.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum UrlError {
-    /// Not a URL of any known form.
+    /// The text does not match any supported URL format.
     Unknown,
+    /// The URL has a specific problem. The text completes the sentence "the URL in FILE …".
     Problem(String),
 }
 
-/// Programs that people confuse with a store. Other schemes are not repeated in messages, since a
-/// file that holds only a password may look like a URL.
+/// URL schemes of other services that users may configure by mistake.
+///
+/// Error messages quote only these schemes, because a file that contains just a password may look like a URL.
 const OTHER_SCHEMES: [&str; 12] = [
     "amqp",
     "etcd",
@@ -106,7 +108,7 @@ pub(crate) fn parse(url: &str) -> Result<StoreUrl, UrlError> {
             (true, false)
         }
         "rediss-sentinel" | "rediss+sentinel" | "valkeys-sentinel" | "valkeys+sentinel" => (true, true),
-        // Sockets in the file system, and what is not a URL of a store.
+        // Unix sockets and unknown schemes are left to the `redis` crate.
         _ => return server_only(url),
     };
     let parts = Parts::split(rest, is_sentinel);
@@ -133,12 +135,13 @@ fn cluster(parts: &Parts<'_>, is_tls: bool) -> Result<StoreUrl, UrlError> {
     Ok(StoreUrl { server, more_nodes: nodes, sentinels: None, copies: Copies::default() })
 }
 
-/// The parts of a URL that names several hosts, which parsers of ordinary URLs refuse.
+/// The components of a URL that may list several hosts, which standard URL parsers reject.
 struct Parts<'a> {
     login: &'a str,
     hosts: Vec<&'a str>,
     path: Vec<&'a str>,
-    /// Names in lower case without hyphens and underscores, since clients spell them differently.
+    /// The query parameters as name-value pairs. Names are lowercased and stripped of hyphens and
+    /// underscores, because client libraries spell them differently.
     options: Vec<(String, String)>,
     fragment: Option<&'a str>,
 }
@@ -152,11 +155,11 @@ impl<'a> Parts<'a> {
         let separator = if is_sentinel { ";sentinel://" } else { "\n" };
         let (mut login, mut hosts, mut path) = ("", Vec::new(), "");
         for element in rest.split(separator) {
-            let (authority, behind) = element.split_once('/').unwrap_or((element, ""));
-            let (its_login, its_hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
-            login = if login.is_empty() { its_login } else { login };
-            hosts.extend(its_hosts.split(',').filter(|host| !host.is_empty()));
-            path = behind;
+            let (authority, element_path) = element.split_once('/').unwrap_or((element, ""));
+            let (element_login, element_hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
+            login = if login.is_empty() { element_login } else { login };
+            hosts.extend(element_hosts.split(',').filter(|host| !host.is_empty()));
+            path = element_path;
         }
         let path = path.split('/').filter(|segment| !segment.is_empty()).collect();
         Self {
@@ -172,22 +175,23 @@ impl<'a> Parts<'a> {
         names.iter().find_map(|name| self.all(name).next())
     }
 
-    /// All hosts. `addr` is how Go's client names further ones.
+    /// Returns the addresses of all hosts in the URL, including those in the Go client's `addr` parameters.
     fn addresses(&self, default_port: u16) -> Result<Vec<Address>, UrlError> {
         let hosts = self.hosts.iter().copied().chain(self.all("addr"));
         let addresses: Option<Vec<_>> = hosts.map(|host| Address::parse(host, default_port)).collect();
         addresses.filter(|addresses| !addresses.is_empty()).ok_or(UrlError::Unknown)
     }
 
-    /// One server of the URL, and how to sign in there.
+    /// Returns the connection settings for the server at `address`, with the login from the URL.
     fn server(&self, address: &Address, database: &str, is_tls: bool) -> Result<ConnectionInfo, UrlError> {
         if !is_number(database) {
-            return Err(UrlError::Problem("names a database that is not a number".to_owned()));
+            return Err(UrlError::Problem("specifies a database that is not a number".to_owned()));
         }
         let scheme = if is_tls { "rediss" } else { "redis" };
         let login = match self.login {
             "" => String::new(),
-            // A single word is the password, as in Lettuce: nobody signs in without one.
+            // As in Lettuce, a login without a colon is a password, since a username alone cannot
+            // authenticate.
             password if !password.contains(':') => format!(":{password}@"),
             login => format!("{login}@"),
         };
@@ -198,9 +202,11 @@ impl<'a> Parts<'a> {
         url.into_connection_info().map_err(|_| UrlError::Unknown)
     }
 
-    /// How many replicas must confirm each entry.
+    /// Parses the options `replicas` and `flushedReplicas`, which set how many replicas must confirm each
+    /// entry.
     fn copies(&self) -> Result<Copies, UrlError> {
-        // Other unknown options belong to other clients. These would be missed only after a failover.
+        // Unknown options are normally ignored, since they may be meant for other clients. A misspelled
+        // replica option is rejected, because the mistake would only show after a failover.
         let is_misspelt =
             |name: &str| name.contains("replica") && !["replicas", "flushedreplicas"].contains(&name);
         if self.options.iter().any(|(name, _)| is_misspelt(name)) {
@@ -212,7 +218,7 @@ impl<'a> Parts<'a> {
             None => Ok(0),
             Some(Ok(number)) if number <= MAX_COPIES => Ok(number),
             Some(_) => Err(UrlError::Problem(format!(
-                "asks for a number of replicas that is not one of 0 to {MAX_COPIES}"
+                "asks for a number of replicas that is not between 0 and {MAX_COPIES}"
             ))),
         };
         Ok(Copies { replicas: number("replicas")?, flushed: number("flushedreplicas")? })
@@ -227,14 +233,14 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Parses `name=value&…`.
+/// Parses a query string into name-value pairs. Names are lowercased and stripped of hyphens and underscores.
 fn options(query: &str) -> Vec<(String, String)> {
-    // A plus sign is more likely part of a password than a blank.
+    // A plus sign is more likely to be part of a password than an encoded space.
     let url = redis::parse_redis_url(&format!("redis://host/?{}", query.replace('+', "%2B")));
-    let simple = |name: &str| name.to_ascii_lowercase().replace(['-', '_'], "");
+    let normalize = |name: &str| name.to_ascii_lowercase().replace(['-', '_'], "");
     url.iter()
         .flat_map(|url| url.query_pairs())
-        .map(|(name, value)| (simple(&name), value.into_owned()))
+        .map(|(name, value)| (normalize(&name), value.into_owned()))
         .collect()
 }
 
@@ -250,7 +256,7 @@ fn sentinels(parts: &Parts<'_>, master: Option<&str>, is_tls: bool) -> Result<St
         (None, [master]) if !is_number(master) => (*master, None),
         (None, _) => {
             return Err(UrlError::Problem(
-                "names sentinels, but not the primary that they monitor. Write its name behind the hosts: \
+                "lists sentinels, but not the primary that they monitor. Write its name after the hosts: \
                  redis-sentinel://USER:PASSWORD@HOST:26379,HOST:26379/NAME"
                     .to_owned(),
             ));

@@ -1,18 +1,18 @@
-//! A cluster of test servers.
+//! Runs a local Valkey cluster for tests.
 
 use fixtures::StoreServer;
 
 use super::{TestServer, until};
 
-/// Number of slots of every cluster.
+/// Number of hash slots in a Valkey cluster.
 const SLOTS: usize = 16_384;
 
-/// Time without an answer after which a cluster replaces a node. Longer than a busy host keeps a
-/// living one waiting.
+/// Time in milliseconds after which the cluster fails over an unresponsive node. It is long enough to avoid
+/// false alarms on a busy host.
 const NODE_TIMEOUT_MS: &str = "3000";
 
 pub struct TestCluster {
-    /// The nodes that began as primaries, with equal shares of the slots.
+    /// The nodes that were started as primaries. Each was assigned an equal share of the hash slots.
     pub primaries: Vec<TestServer>,
 }
 
@@ -22,7 +22,7 @@ impl TestCluster {
         for (number, node) in cluster.primaries.iter().enumerate() {
             let (first, end) = (SLOTS * number / primaries, SLOTS * (number + 1) / primaries);
             let _: String = command(node, &["ADDSLOTSRANGE", &first.to_string(), &(end - 1).to_string()]);
-            // Two nodes that claim the same epoch would need a while to agree.
+            // Assign distinct config epochs, because resolving a collision would take a while.
             let _: String = command(node, &["SET-CONFIG-EPOCH", &(number + 1).to_string()]);
         }
         for node in &cluster.primaries[1..] {
@@ -32,7 +32,7 @@ impl TestCluster {
         cluster
     }
 
-    /// Adds a replica of a primary.
+    /// Starts a new node as a replica of `primary`, and returns it once it is connected.
     pub fn add_replica(&self, primary: &TestServer) -> TestServer {
         let replica = start_node();
         meet(primary, &replica);
@@ -43,7 +43,7 @@ impl TestCluster {
             nodes.contains(&id)
         });
         let _: String = command(&replica, &["REPLICATE", &id]);
-        // A replica takes over only the slots that it knows of.
+        // In a failover, a replica takes over only the slots that it knows about.
         until("the replica is connected", || {
             replica.report("replication", "master_link_status").as_deref() == Some("up")
                 && knows_all_slots(&replica)
@@ -51,13 +51,14 @@ impl TestCluster {
         replica
     }
 
-    /// The primary that has the slot of the room `lounge`.
+    /// Returns the primary that was initially assigned the hash slot of the test room `lounge`.
     pub fn owner(&self) -> &TestServer {
         let slot = room_slot(&self.primaries[0]);
         &self.primaries[slot * self.primaries.len() / SLOTS]
     }
 
-    /// Moves the slot of the room `lounge`, as `valkey-cli --cluster reshard` does.
+    /// Migrates the hash slot of the test room `lounge` to another node, as `valkey-cli --cluster reshard`
+    /// does.
     pub fn move_room(&self, from: &TestServer, to: &TestServer) {
         let slot = room_slot(from).to_string();
         let id = |node: &TestServer| -> String { command(node, &["MYID"]) };
@@ -94,7 +95,7 @@ fn knows_all_slots(node: &TestServer) -> bool {
     report.contains("cluster_state:ok")
 }
 
-/// Starts a node that belongs to no cluster yet.
+/// Starts a server in cluster mode that has not joined a cluster yet.
 pub fn start_node() -> TestServer {
     let bus_port = harness::reserve().port().to_string();
     TestServer::start_with(&[
@@ -111,7 +112,7 @@ pub fn start_node() -> TestServer {
     ])
 }
 
-/// Gives a node all slots, so that it is a cluster by itself.
+/// Assigns all hash slots to `node`, which makes it a single-node cluster.
 pub fn add_all_slots(node: &TestServer) {
     let _: String = command(node, &["ADDSLOTSRANGE", "0", &(SLOTS - 1).to_string()]);
     until("the cluster is complete", || knows_all_slots(node));
@@ -121,11 +122,11 @@ fn room_slot(node: &TestServer) -> usize {
     command(node, &["KEYSLOT", "{lounge}"])
 }
 
-/// Introduces two nodes to each other.
-fn meet(one: &TestServer, other: &TestServer) {
+/// Connects two nodes with `CLUSTER MEET`.
+fn meet(node: &TestServer, other: &TestServer) {
     let (ip, port) = (other.address().ip().to_string(), other.address().port().to_string());
     let bus_port = other.setting("cluster-port");
-    let _: String = command(one, &["MEET", &ip, &port, &bus_port]);
+    let _: String = command(node, &["MEET", &ip, &port, &bus_port]);
 }
 
 fn command<T: redis::FromRedisValue>(node: &TestServer, arguments: &[&str]) -> T {

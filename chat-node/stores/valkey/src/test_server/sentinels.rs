@@ -1,4 +1,4 @@
-//! Sentinels that monitor test servers and replace a primary that fails.
+//! Runs local sentinels for tests. They monitor test servers and fail over when the primary fails.
 
 use std::{net::SocketAddr, path::Path, process::Stdio};
 
@@ -7,14 +7,14 @@ use harness::{process::Process, valkey};
 
 use super::{TestServer, connect, until};
 
-/// Time without an answer after which the sentinels replace the primary. Longer than a busy host
-/// keeps a living one waiting.
+/// Time in milliseconds after which the sentinels consider an unresponsive primary down. It is long enough to
+/// avoid false alarms on a busy host.
 const DOWN_AFTER_MS: u64 = 3_000;
 
 /// The name under which the sentinels monitor the primary.
 pub const MASTER: &str = "lounge";
 
-/// Three sentinels. Dropping them ends their processes.
+/// Three sentinel processes. Dropping this value kills them.
 pub struct TestSentinels {
     addresses: Vec<SocketAddr>,
     password: Option<String>,
@@ -24,8 +24,9 @@ pub struct TestSentinels {
 }
 
 impl TestSentinels {
-    /// Starts sentinels that know the primary and `replicas` replicas of it.
-    pub fn start(primary: &TestServer, replicas: usize, password: Option<&str>) -> Self {
+    /// Starts three sentinels that monitor `primary`, and waits until they have discovered `replica_count`
+    /// replicas.
+    pub fn start(primary: &TestServer, replica_count: usize, password: Option<&str>) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let addresses: Vec<_> = (0..3).map(|_| harness::reserve()).collect();
         let processes = addresses.iter().map(|address| {
@@ -48,12 +49,12 @@ Process::start_with_log(command.arg(file).arg("--sentinel"), Stdio::inherit()).e
         });
         let _processes = processes.collect();
         let sentinels = Self { addresses, password: password.map(str::to_owned), _processes, directory };
-        sentinels.wait_until_complete(replicas);
+        sentinels.wait_until_complete(replica_count);
         sentinels
     }
 
-    /// A failover needs sentinels that know each other and the replicas.
-    fn wait_until_complete(&self, replicas: usize) {
+    /// Waits until the sentinels have discovered each other and the replicas, which a failover requires.
+    fn wait_until_complete(&self, replica_count: usize) {
         let knows = |address: &SocketAddr, what: &str, count: usize| {
             let found: Option<Vec<redis::Value>> = self.query(*address, &[what, MASTER]);
             found.is_some_and(|found| found.len() >= count)
@@ -61,11 +62,11 @@ Process::start_with_log(command.arg(file).arg("--sentinel"), Stdio::inherit()).e
         until("the sentinels find each other and the replicas", || {
             self.addresses
                 .iter()
-                .all(|address| knows(address, "SENTINELS", 2) && knows(address, "REPLICAS", replicas))
+                .all(|address| knows(address, "SENTINELS", 2) && knows(address, "REPLICAS", replica_count))
         });
     }
 
-    /// The hosts and ports for a URL.
+    /// Returns the sentinels' addresses as a comma-separated list, for use in a URL.
     pub fn hosts(&self) -> String {
         let hosts: Vec<_> = self.addresses.iter().map(SocketAddr::to_string).collect();
         hosts.join(",")
@@ -75,18 +76,18 @@ Process::start_with_log(command.arg(file).arg("--sentinel"), Stdio::inherit()).e
         &self.addresses
     }
 
-    /// The directory with their configurations and their log.
+    /// Returns the directory that contains the sentinels' configuration files and log.
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// Replaces the primary as an administrator does, while it is alive.
+    /// Triggers a manual failover with `SENTINEL FAILOVER`, while the primary is still running.
     pub fn fail_over(&self) {
         let done: Option<String> = self.query(self.addresses[0], &["FAILOVER", MASTER]);
         done.expect("a failover begins");
     }
 
-    /// Makes all sentinels name another primary, without telling the servers.
+    /// Makes all sentinels report `primary` as the primary, without reconfiguring the servers.
     pub fn redirect(&self, primary: &TestServer) {
         let (ip, port) = (primary.address().ip().to_string(), primary.address().port().to_string());
         for address in &self.addresses {

@@ -1,10 +1,12 @@
-//! Waiting requests and appends in flight to a shared store, shard by shard. Pure; the simulation
-//! runs this code.
+//! Queues this node's requests for each shard and batches them into appends to a shared store. The module
+//! does no I/O, so the simulation runs the same code.
 //!
-//! A shard has at most one append in flight. Requests that arrive meanwhile wait and form the next
-//! append. An append whose result is unknown is resent unchanged, before anything else of its
-//! shard, until it is answered or read back. That keeps the node's stream in order; the state
-//! machine drops duplicates.
+//! A shard has at most one append in flight. Requests that arrive in the meantime are queued and form the
+//! next append.
+//!
+//! An append with an unknown outcome is *in doubt*. It is resent unchanged, before any other append to its
+//! shard, until the store confirms it or the node reads it back from the log. This keeps the node's proposals
+//! in order. The state machine drops the duplicates.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -21,55 +23,69 @@ use crate::{
     producer_sequence::{NO_STAMP, NotRegistered, Producer},
 };
 
-/// Bytes after which an append wakes all nodes. A store keeps entries for two snapshots only, and in a flood those can
-/// follow each other faster than a node's wait for a hint ends.
+/// Maximum number of bytes appended to a shard before an append wakes all nodes, regardless of its hint.
+///
+/// A store retains entries for only two snapshots. Under heavy load, two snapshots can be taken before a
+/// sleeping node wakes up on its own, and the node would miss entries.
 const MAX_UNHINTED_BYTES: usize = 128 << 10;
 
-/// The node's appends to a shared log.
+/// Batches this node's requests into appends to a shared log, with at most one append in flight per shard.
 #[derive(Debug)]
 pub struct AppendPipeline {
     producer: Producer,
-    /// One per shard, the directory first.
+    /// The state of each shard, indexed by shard ID.
     pipelines: Vec<ShardPipeline>,
     append_bytes: usize,
     next_number: u64,
-    /// Why only essential requests are accepted now; `None` when all are.
+    /// The reason why the whole log is read-only, or `None` if it is writable. A read-only log still accepts
+    /// essential requests, such as those that free space.
     read_only_reason: Option<Reason>,
 }
 
 #[derive(Debug, Default)]
 struct ShardPipeline {
     waiting: VecDeque<PendingRequest>,
-    /// The nodes that the waiting requests wake; all, if there is no hint.
+    /// The nodes to wake when the queued requests are appended. `None` wakes all nodes.
     hint: Option<Hint>,
-    /// Bytes since the last append that woke all nodes.
+    /// Number of bytes appended since the last append that woke all nodes.
     unhinted_bytes: usize,
     in_flight: Option<InFlightAppend>,
-    /// Why this shard accepts only essential requests until its append in flight is committed.
+    /// The reason why this shard is read-only, or `None` if it is writable. Cleared when the in-flight append
+    /// is committed.
     read_only_reason: Option<Reason>,
-    /// The last entry that was read from the store.
+    /// Index of the last entry read from the store.
     read: Index,
-    /// Committed appends that were not read back yet: index, and the last stamp of the node's
-    /// stream in each.
-    committed: VecDeque<(Index, Stamp)>,
+    /// Appends that the store has confirmed but this node has not read back yet, oldest first.
+    committed: VecDeque<CommittedAppend>,
     #[cfg(feature = "mutations")]
     overtaken: Option<InFlightAppend>,
 }
 
-/// An append without a final answer.
+/// An append that the store has confirmed. It is compared with the entry that is read back, to detect lost
+/// writes.
+#[derive(Clone, Copy, Debug)]
+struct CommittedAppend {
+    index: Index,
+    /// The producer stamp (incarnation and sequence number) of the append's last stamped proposal.
+    last_stamp: Stamp,
+}
+
+/// An append that was sent to the store and is not yet known to be committed or rejected.
 #[derive(Debug)]
 struct InFlightAppend {
     number: u64,
     payload: Arc<[u8]>,
-    /// First sequence and last stamp in it; registrations have no stamp.
+    /// The first sequence number and the last producer stamp among the append's proposals. `None` if the
+    /// append contains only node registrations, which are not stamped.
     stamps: Option<(u64, Stamp)>,
     registrations: Vec<PendingRequest>,
-    /// Sent and not answered yet; otherwise it has to be resent.
+    /// Whether the append is awaiting a response. If `false`, the append must be resent.
     sent: bool,
-    /// Since when the result of an attempt is unknown. A refusal of a later attempt says nothing
-    /// about that one.
+    /// When an attempt first ended with an unknown outcome, or `None` if that has not happened.
+    ///
+    /// Once this is set, a rejected retry is not final, because the earlier attempt may have been committed.
     in_doubt_since: Option<Duration>,
-    /// The subscribers were notified that the outcome is unknown.
+    /// Whether the subscribers have been notified that the outcome of this append is unknown.
     reported_in_doubt: bool,
 }
 
@@ -77,24 +93,24 @@ struct InFlightAppend {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
     pub shard: ShardId,
-    /// Identifies the append in the store's answer.
+    /// The number that identifies this append when its outcome is reported.
     pub number: u64,
     pub payload: Arc<[u8]>,
     pub hint: Hint,
 }
 
-/// The store's answer to an append.
+/// The outcome of an attempt to append to the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOutcome {
-    /// The append is the entry with this index.
+    /// The append was committed as the entry with this index.
     Committed(Index),
-    /// The append is not in the log, and never will be.
+    /// The store rejected the attempt and wrote nothing.
     Refused(Reason),
-    /// The outcome is unknown since this time.
+    /// The attempt failed at time `at`, and may or may not have been committed.
     Unknown { at: Duration },
 }
 
-/// The store's log is not what it must be.
+/// An error indicating that the log read from the store is inconsistent or corrupt.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     #[error("shard {shard}: the store returned entry {found} instead of entry {expected}")]
@@ -109,15 +125,21 @@ pub enum ReadError {
 }
 
 impl AppendPipeline {
-    /// `read` is the last entry of each shard that was already read from the store, the directory
-    /// first.
-    pub fn new(read: impl IntoIterator<Item = Index>, append_bytes: usize) -> Self {
+    /// Creates an empty pipeline. `last_read` yields the index of the last entry already read from each
+    /// shard, in shard order.
+    pub fn new(last_read: impl IntoIterator<Item = Index>, max_append_bytes: usize) -> Self {
         let pipelines =
-            read.into_iter().map(|read| ShardPipeline { read, ..ShardPipeline::default() }).collect();
-        Self { producer: Producer::new(), pipelines, append_bytes, next_number: 1, read_only_reason: None }
+            last_read.into_iter().map(|read| ShardPipeline { read, ..ShardPipeline::default() }).collect();
+        Self {
+            producer: Producer::new(),
+            pipelines,
+            append_bytes: max_append_bytes,
+            next_number: 1,
+            read_only_reason: None,
+        }
     }
 
-    /// Sets the incarnation with which the node registered.
+    /// Sets the incarnation (the ID of this run of the process) that the node received when it registered.
     pub fn set_incarnation(&mut self, incarnation: Incarnation) {
         let open = self.producer.set_incarnation(incarnation);
         assert!(open.is_empty(), "a process has one incarnation in a shared log");
@@ -127,8 +149,10 @@ impl AppendPipeline {
         self.producer.incarnation()
     }
 
-    /// With a reason: accepts only essential requests from now on, and returns the others that were
-    /// waiting. With `None`: accepts all requests again.
+    /// Makes the whole log read-only for `reason`, or writable again if `reason` is `None`.
+    ///
+    /// A read-only log accepts only essential requests, such as those that free space. All other queued
+    /// requests are removed and returned.
     pub fn set_read_only(&mut self, reason: Option<Reason>) -> Vec<(PendingRequest, Reason)> {
         self.read_only_reason = reason;
         let Some(reason) = reason else { return Vec::new() };
@@ -139,25 +163,29 @@ impl AppendPipeline {
         self.read_only_reason
     }
 
-    /// The same for one shard, until its append in doubt is committed.
+    /// Makes `shard` read-only until its in-flight append is committed. Removes and returns the shard's
+    /// queued requests, except for essential requests.
     pub fn set_shard_read_only(&mut self, shard: ShardId, reason: Reason) -> Vec<(PendingRequest, Reason)> {
         let pipeline = &mut self.pipelines[usize::from(shard.0)];
         pipeline.read_only_reason = Some(reason);
         pipeline.refuse_waiting(reason)
     }
 
-    /// The reason of the first read-only shard; other shards may accept requests.
+    /// Returns the reason why the first read-only shard is read-only, or `None` if no individual shard is.
+    /// Other shards may still accept requests.
     pub fn shard_read_only_reason(&self) -> Option<Reason> {
         self.pipelines.iter().find_map(|pipeline| pipeline.read_only_reason)
     }
 
-    /// Since when the outcome of a shard's append is unknown.
+    /// Returns the time since which the outcome of the shard's in-flight append has been unknown, or `None`
+    /// if no append is in doubt.
     pub fn in_doubt_since(&self, shard: ShardId) -> Option<Duration> {
         self.pipelines[usize::from(shard.0)].in_flight.as_ref()?.in_doubt_since
     }
 
-    /// The requests of a shard's append whose outcome is unknown; each is returned only once, so
-    /// that its subscriber is notified once.
+    /// Returns the requests of the shard's in-flight append if its outcome is unknown.
+    ///
+    /// Each request is returned only once, so that its subscriber is notified only once.
     pub fn take_newly_in_doubt(&mut self, shard: ShardId) -> Vec<PendingRequest> {
         let in_flight = self.pipelines[usize::from(shard.0)].in_flight.as_mut();
         let Some(in_flight) =
@@ -171,7 +199,8 @@ impl AppendPipeline {
             .collect()
     }
 
-    /// Adds the hint of the requests that are queued next.
+    /// Adds the nodes in `hint` to the set of nodes that the shard's next append will wake. Call this before
+    /// queueing the requests that the hint belongs to.
     pub fn add_hint(&mut self, shard: ShardId, hint: Hint) {
         match self.pipelines.get_mut(usize::from(shard.0)) {
             Some(ShardPipeline { hint: Some(earlier), .. }) => earlier.merge(&hint),
@@ -180,7 +209,8 @@ impl AppendPipeline {
         }
     }
 
-    /// Queues a request, or returns it with the reason for the refusal.
+    /// Queues a request for the next append to its shard. If the request is rejected, returns it together
+    /// with the reason.
     pub fn enqueue(&mut self, pending: PendingRequest) -> Option<(PendingRequest, Reason)> {
         let Some(pipeline) = self.pipelines.get_mut(usize::from(pending.shard.0)) else {
             return Some((pending, Reason::NoSuchShard));
@@ -197,12 +227,15 @@ impl AppendPipeline {
         None
     }
 
-    /// The next append of a shard, unless one is in flight. Adds requests that cannot be sent at
-    /// all to `refused`.
+    /// Returns the next append to send for `shard`, which is either a retry or a new batch of queued
+    /// requests.
+    ///
+    /// Returns `None` if an append is awaiting a response or there is nothing to send. Requests that cannot
+    /// be sent because the node has not registered are added to `rejected`.
     pub fn next_append(
         &mut self,
         shard: ShardId,
-        refused: &mut Vec<(PendingRequest, Reason)>,
+        rejected: &mut Vec<(PendingRequest, Reason)>,
     ) -> Option<Append> {
         let pipeline = self.pipelines.get_mut(usize::from(shard.0))?;
         #[cfg(feature = "mutations")]
@@ -217,7 +250,7 @@ impl AppendPipeline {
                     shard,
                     number: in_flight.number,
                     payload: Arc::clone(&in_flight.payload),
-                    // Readers may have moved since the first attempt.
+                    // Clients may have moved to other nodes since the first attempt, so wake all nodes.
                     hint: Hint::All,
                 });
             }
@@ -245,7 +278,7 @@ impl AppendPipeline {
                     proposals.push(proposal);
                 }
                 Err(NotRegistered(request)) => {
-                    refused.push((PendingRequest { from, shard, request: *request }, Reason::NotRegistered));
+                    rejected.push((PendingRequest { from, shard, request: *request }, Reason::NotRegistered));
                 }
             }
         }
@@ -268,12 +301,12 @@ impl AppendPipeline {
         Some(Append { shard, number, hint: pipeline.take_hint(payload.len()), payload })
     }
 
-    /// Handles the store's answer to an append, or the lack of one. Returns the refused requests.
+    /// Records the outcome of an attempt to append. Returns the requests that were rejected as a result.
     pub fn on_append_outcome(
         &mut self,
         shard: ShardId,
         number: u64,
-        answer: AppendOutcome,
+        outcome: AppendOutcome,
     ) -> Vec<(PendingRequest, Reason)> {
         let Some(pipeline) = self.pipelines.get_mut(usize::from(shard.0)) else { return Vec::new() };
         let Some(in_flight) = pipeline.in_flight.as_mut().filter(|in_flight| in_flight.number == number)
@@ -281,12 +314,12 @@ impl AppendPipeline {
             // The append was already read back.
             return Vec::new();
         };
-        match answer {
+        match outcome {
             AppendOutcome::Committed(index) => {
                 if let Some((_, last)) = in_flight.stamps {
                     self.producer.mark_committed(shard, last);
                     if index > pipeline.read {
-                        pipeline.committed.push_back((index, last));
+                        pipeline.committed.push_back(CommittedAppend { index, last_stamp: last });
                     }
                 }
                 pipeline.complete_in_flight();
@@ -294,14 +327,14 @@ impl AppendPipeline {
             }
             AppendOutcome::Refused(reason) if in_flight.in_doubt_since.is_none() => {
                 let Some(in_flight) = pipeline.in_flight.take() else { return Vec::new() };
-                let mut back = in_flight.registrations;
+                let mut returned = in_flight.registrations;
                 if let Some((first, _)) = in_flight.stamps {
-                    back.extend(self.producer.roll_back(shard, first).into_iter().map(|open| {
+                    returned.extend(self.producer.roll_back(shard, first).into_iter().map(|open| {
                         PendingRequest { from: open.from, shard, request: request_of(open.proposal) }
                     }));
                 }
                 let (essential, others): (Vec<_>, Vec<_>) =
-                    back.into_iter().partition(|pending| pending.request.command.is_essential());
+                    returned.into_iter().partition(|pending| pending.request.command.is_essential());
                 for pending in essential.into_iter().rev() {
                     pipeline.waiting.push_front(pending);
                     pipeline.hint = Some(Hint::All);
@@ -327,7 +360,10 @@ impl AppendPipeline {
         }
     }
 
-    /// Handles an entry that was read from the store. Returns `None` if it was read before.
+    /// Decodes an entry read from the store and marks this node's proposals in it as committed.
+    ///
+    /// Returns `None` if the entry was already read. Fails if the entry is out of sequence, cannot be
+    /// decoded, or shows that the store lost an acknowledged write.
     pub fn read(
         &mut self,
         shard: ShardId,
@@ -346,8 +382,8 @@ impl AppendPipeline {
         let entry = Entry::decode_proposals(index, time_ms, payload)
             .map_err(|source| ReadError::Unreadable { shard, index, source })?;
         pipeline.read = index;
-        while let Some((committed, stamp)) =
-            pipeline.committed.front().copied().filter(|(committed, _)| *committed <= index)
+        while let Some(CommittedAppend { index: committed, last_stamp: stamp }) =
+            pipeline.committed.front().copied().filter(|append| append.index <= index)
         {
             pipeline.committed.pop_front();
             #[cfg(feature = "mutations")]
@@ -355,30 +391,30 @@ impl AppendPipeline {
                 continue;
             }
             if committed == index && entry.proposals.iter().all(|proposal| proposal.producer != stamp) {
-                // This node's stream has a gap now, and the state machines would refuse everything
-                // after it.
+                // This node's sequence of proposals has a gap, so the state machines would reject all of its
+                // later proposals.
                 return Err(ReadError::Lost { shard, index });
             }
         }
-        let ours = |stamp: &Stamp| Some(stamp.incarnation) == self.producer.incarnation();
+        let is_ours = |stamp: &Stamp| Some(stamp.incarnation) == self.producer.incarnation();
         if let Some(last) =
-            entry.proposals.iter().rev().map(|proposal| proposal.producer).find(|stamp| ours(stamp))
+            entry.proposals.iter().rev().map(|proposal| proposal.producer).find(|stamp| is_ours(stamp))
         {
             self.producer.mark_committed(shard, last);
             // Requests that follow a registration in the same append were committed with it.
-            if pipeline.in_flight.as_ref().is_some_and(|in_flight| {
-                in_flight.stamps.is_some_and(|(_, newest_in_flight)| {
-                    newest_in_flight.incarnation == last.incarnation
-                        && newest_in_flight.sequence <= last.sequence
+            let contains_in_flight = pipeline.in_flight.as_ref().is_some_and(|in_flight| {
+                in_flight.stamps.is_some_and(|(_, last_in_flight)| {
+                    last_in_flight.incarnation == last.incarnation && last_in_flight.sequence <= last.sequence
                 })
-            }) {
+            });
+            if contains_in_flight {
                 pipeline.complete_in_flight();
             }
         }
         Ok(Some(Arc::new(entry)))
     }
 
-    /// The last entry of a shard that was read.
+    /// Returns the index of the last entry read from `shard`.
     pub fn last_read(&self, shard: ShardId) -> Index {
         self.pipelines.get(usize::from(shard.0)).map_or(Index(0), |pipeline| pipeline.read)
     }
@@ -388,7 +424,7 @@ impl AppendPipeline {
         (0..pipelines).map(ShardId)
     }
 
-    /// Whether no request is waiting or in flight.
+    /// Returns whether no request is queued or in flight.
     pub fn is_idle(&self) -> bool {
         self.pipelines.iter().all(|pipeline| pipeline.in_flight.is_none() && pipeline.waiting.is_empty())
     }
@@ -399,7 +435,8 @@ impl AppendPipeline {
 }
 
 impl ShardPipeline {
-    /// The hint for the next append. It stays for the requests that did not fit.
+    /// Returns the hint (the nodes to wake) for an append of `bytes` bytes. The hint is retained if requests
+    /// that did not fit into the append are still queued.
     fn take_hint(&mut self, bytes: usize) -> Hint {
         let hint = if self.waiting.is_empty() { self.hint.take() } else { self.hint.clone() };
         self.unhinted_bytes += bytes;
@@ -414,16 +451,18 @@ impl ShardPipeline {
         if !command.makes_space() {
             return command.is_essential();
         }
-        // Background jobs repeat it until it is committed, which may take days.
+        // Background jobs resubmit a command that frees space until it is committed, which may take days.
+        // Queue at most one such command.
         reason.is_lack_of_space() && !self.waiting.iter().any(|waiting| waiting.request.command.makes_space())
     }
 
-    /// The append in flight is in the log.
+    /// Clears the in-flight append after it was committed, and makes the shard writable again.
     fn complete_in_flight(&mut self) {
-        (self.in_flight, self.read_only_reason) = (None, None);
+        self.in_flight = None;
+        self.read_only_reason = None;
     }
 
-    /// Removes all waiting requests except essential ones, and returns them.
+    /// Removes and returns all queued requests, except for essential requests such as those that free space.
     fn refuse_waiting(&mut self, reason: Reason) -> Vec<(PendingRequest, Reason)> {
         let waiting = std::mem::take(&mut self.waiting).into_iter();
         let (essential, others): (VecDeque<_>, VecDeque<_>) =

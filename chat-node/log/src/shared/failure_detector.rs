@@ -1,6 +1,8 @@
-//! Failure detector: each node increments a heartbeat counter in the store, and each node declares
-//! dead the ones whose counter stops. Time is measured by its own monotonic clock; no other host's
-//! clock is trusted.
+//! Heartbeat-based failure detector.
+//!
+//! Each node increments its own heartbeat counter in the store, and considers a peer dead when the peer's
+//! counter stops changing. A node measures time only with its own monotonic clock, and trusts no other host's
+//! clock.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,14 +11,14 @@ use std::{
 
 use chat_entry::ids::Incarnation;
 
-/// A node whose counter does not change for this long is considered dead.
+/// How long a node's heartbeat counter may stay unchanged before the node is considered dead.
 pub const FAILURE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A counter that was observed less often than this since its last change proves nothing: the
-/// observing node itself may have been paused.
+/// Minimum number of times a heartbeat counter must be seen unchanged before its node is considered dead.
+/// Elapsed time alone is not enough, because the observing node may have been paused.
 const MIN_OBSERVATIONS: u32 = 4;
 
-/// Time after which a dead node's counter is removed.
+/// How long after its last change a dead node's heartbeat counter is removed from the store.
 const REMOVE_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -27,7 +29,7 @@ pub struct FailureDetector {
 #[derive(Debug)]
 struct PeerHeartbeat {
     count: u64,
-    /// When a change of the counter was last observed.
+    /// When the heartbeat counter was last seen to change.
     changed: Duration,
     observations: u32,
 }
@@ -39,7 +41,7 @@ impl PeerHeartbeat {
 }
 
 impl FailureDetector {
-    /// Records the current counters and returns the incarnations that are alive.
+    /// Records the current heartbeat counters of all nodes, and returns the nodes that are alive.
     pub fn observe(&mut self, counts: &BTreeMap<Incarnation, u64>, now: Duration) -> BTreeSet<Incarnation> {
         self.peers.retain(|incarnation, _| counts.contains_key(incarnation));
         for (incarnation, count) in counts {
@@ -61,12 +63,12 @@ impl FailureDetector {
             .collect()
     }
 
-    /// Whether a node is dead or unknown.
+    /// Returns whether the node is considered dead. An unknown node counts as dead.
     pub fn is_dead(&self, incarnation: Incarnation, now: Duration) -> bool {
         self.peers.get(&incarnation).is_none_or(|peer| !peer.is_alive(now))
     }
 
-    /// Nodes that have been dead for so long that their counters can be removed.
+    /// Returns the nodes that have been dead long enough for their heartbeat counters to be removed.
     pub fn expired(&self, now: Duration) -> Vec<Incarnation> {
         let is_expired =
             |peer: &PeerHeartbeat| !peer.is_alive(now) && now.saturating_sub(peer.changed) > REMOVE_AFTER;
@@ -78,8 +80,8 @@ impl FailureDetector {
 mod tests {
     use super::*;
 
-    fn counts(of: &[(u64, u64)]) -> BTreeMap<Incarnation, u64> {
-        of.iter().map(|(incarnation, count)| (Incarnation(*incarnation), *count)).collect()
+    fn counts(pairs: &[(u64, u64)]) -> BTreeMap<Incarnation, u64> {
+        pairs.iter().map(|(incarnation, count)| (Incarnation(*incarnation), *count)).collect()
     }
 
     fn secs(secs: u64) -> Duration {

@@ -1,4 +1,5 @@
-//! The queue of the log's thread: requests, limited in number and size, and a few other items.
+//! The message queue of the log thread. Append requests are bounded in number and size, while control
+//! messages are not.
 
 use std::sync::{
     Arc,
@@ -34,21 +35,21 @@ pub(super) enum Item {
         snapshot: Box<NewSnapshot>,
         answer: oneshot::Sender<Result<Snapshot, SnapshotError>>,
     },
-    /// Asks the store for the last entry of each shard.
+    /// Requests the index of the last entry of each shard from the store.
     Ends(oneshot::Sender<Vec<Index>>),
-    /// A subscriber that was too slow has read its buffer.
+    /// A slow subscriber has drained its buffer and can receive more entries.
     Drained,
     Stop,
 }
 
-/// The sending end; cheap to clone.
+/// The sending half of the log thread's queue. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Inbox {
     items: mpsc::UnboundedSender<Item>,
     load: Arc<Load>,
 }
 
-/// Requests in the queue, for its limits.
+/// The number and total size of the queued requests, used to enforce the queue's limits.
 #[derive(Default)]
 pub(super) struct Load {
     requests: AtomicUsize,
@@ -80,24 +81,25 @@ impl Inbox {
         let waiting = self.load.requests.load(Ordering::Relaxed);
         let fits = waiting + requests.len() <= max_requests
             && self.load.bytes.load(Ordering::Relaxed) + bytes <= max_bytes;
-        // An empty queue accepts requests that exceed its limits; the append pipeline refuses them.
+        // An empty queue accepts even requests that exceed its limits. The append pipeline rejects those that
+        // are too large.
         if !fits && waiting > 0 {
             return Err(AppendError::Overloaded(requests));
         }
         self.load.requests.fetch_add(requests.len(), Ordering::Relaxed);
         self.load.bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.items.send(Item::Append { from, shard, requests, hint, bytes }).map_err(|back| match back.0 {
+        self.items.send(Item::Append { from, shard, requests, hint, bytes }).map_err(|error| match error.0 {
             Item::Append { requests, .. } => AppendError::Stopped(requests),
             _ => AppendError::Stopped(Vec::new()),
         })
     }
 
-    /// Adds an item; returns false when the thread has ended.
+    /// Sends an item to the log thread. Returns `false` if the thread has stopped.
     pub(super) fn push(&self, item: Item) -> bool {
         self.items.send(item).is_ok()
     }
 
-    /// Releases the space of requests that left the queue.
+    /// Releases the queue capacity used by requests that the log thread has dequeued.
     pub(super) fn record_dequeued(&self, requests: usize, bytes: usize) {
         self.load.requests.fetch_sub(requests, Ordering::Relaxed);
         self.load.bytes.fetch_sub(bytes, Ordering::Relaxed);

@@ -1,5 +1,6 @@
-//! Leader election through heartbeats: determines which nodes are alive, and when to replace a dead
-//! leader. Pure; the caller passes the time.
+//! Heartbeat-based leader election. Determines which nodes are alive and when to replace a dead leader.
+//!
+//! The module does no I/O, and the caller supplies the current time.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,34 +11,35 @@ use super::{failure_detector::FailureDetector, store::Heartbeat};
 #[derive(Debug, Default)]
 pub struct LeaderElection {
     failure_detector: FailureDetector,
-    /// The leader as the store last named it; empty when there is none.
+    /// The leader that the store last reported, or an empty string if there is no leader.
     leader: String,
     expired_peers: Vec<Incarnation>,
 }
 
-/// Changes that a heartbeat requests from the store, besides counting it.
+/// The changes that a heartbeat asks the store to make, in addition to incrementing the sender's counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeartbeatRequest {
-    /// The leader to replace, as the store named it; empty when there is none. `None` leaves the
-    /// leader as it is.
+    /// The leader that this node wants to replace, or `None` to leave the leader unchanged. An empty string
+    /// claims the leadership when there is no leader.
     pub take_over_from: Option<String>,
-    /// Nodes whose counters are to be removed.
+    /// Dead nodes whose heartbeat counters the store should remove.
     pub expired_peers: Vec<Incarnation>,
 }
 
 impl LeaderElection {
-    /// Returns the changes that this node's next heartbeat requests.
+    /// Returns the changes to request from the store with this node's next heartbeat.
     pub fn heartbeat_request(&mut self, me: Incarnation, now: Duration) -> HeartbeatRequest {
-        let leads = self.leader == me.0.to_string();
-        let expired_peers = if leads { std::mem::take(&mut self.expired_peers) } else { Vec::new() };
-        let gone = match self.leader.parse().map(Incarnation) {
+        let is_leader = self.leader == me.0.to_string();
+        let expired_peers = if is_leader { std::mem::take(&mut self.expired_peers) } else { Vec::new() };
+        let needs_new_leader = match self.leader.parse().map(Incarnation) {
             Ok(leader) => leader != me && self.failure_detector.is_dead(leader, now),
             Err(_) => true,
         };
-        HeartbeatRequest { take_over_from: gone.then(|| self.leader.clone()), expired_peers }
+        HeartbeatRequest { take_over_from: needs_new_leader.then(|| self.leader.clone()), expired_peers }
     }
 
-    /// Handles the store's answer to a heartbeat: the leader, and the counters of all nodes.
+    /// Processes the store's response to a heartbeat, which contains the leader and the heartbeat counters of
+    /// all nodes. Returns the live nodes and whether this node is the leader.
     pub fn on_heartbeat_reply(
         &mut self,
         me: Incarnation,

@@ -1,7 +1,8 @@
-//! The logic of a shared log, without its thread and connections: what the node requests from the
-//! store, how it handles the answers, and what it sends to its workers. Pure; the caller passes the
-//! time. The simulation calls it directly; [`super::log_thread`] runs it on a
-//! thread.
+//! The I/O-free core of a shared log. It decides what to request from the store, handles the responses, and
+//! delivers entries to the workers.
+//!
+//! The caller supplies the current time. [`super::log_thread`] runs this code on a thread, and the simulation
+//! calls it directly.
 
 use std::{
     collections::BTreeMap,
@@ -36,29 +37,31 @@ pub struct SharedLog {
     append_pipeline: AppendPipeline,
     subscribers: Subscribers,
     extents: Vec<Extent>,
-    /// Bytes of entries in each shard since the last snapshot request.
+    /// For each shard, the number of entry bytes read since a snapshot was last requested or saved.
     bytes_since_snapshot: Vec<u64>,
     status: Arc<Mutex<LogStatus>>,
     options: SharedOptions,
-    /// When each shard may append again after a failure: one may fail while the others do not.
+    /// The retry backoff for each shard's appends. Shards back off independently, because one may fail while
+    /// the others work.
     appends: Vec<Retry>,
-    /// When an extra heartbeat is due, to find out whether an unreachable store answers again.
+    /// The backoff for extra heartbeats, which probe whether an unreachable store has recovered.
     heartbeat: Retry,
-    /// Since when the store does not answer.
+    /// When the store stopped responding, or `None` if it is reachable.
     unreachable_since: Option<Duration>,
-    /// The shard whose snapshot was last requested to unblock compaction, and its newest snapshot
-    /// at that time.
+    /// The last snapshot request made to unblock compaction, as the shard and its snapshot index at that
+    /// time. Used to avoid duplicate requests.
     snapshot_requested_for: Option<(ShardId, Index)>,
-    /// When a snapshot was last requested to make space in a full store, and of which shard.
+    /// When a snapshot was last requested to free space in a full store.
     space_requested_at: Option<Duration>,
+    /// The shard whose snapshot was last requested to free space. Shards are chosen round-robin.
     space_requested_of: usize,
 }
 
-/// Why the node has to end.
+/// The message of an unrecoverable error that forces the node to exit.
 pub type Fatal = String;
 
 impl SharedLog {
-    /// `extents` is what the store held a moment ago.
+    /// Creates a log from `extents`, the range of entries that the store currently holds for each shard.
     pub fn new(extents: Vec<Extent>, options: SharedOptions) -> Self {
         let status = LogStatus { shards: shard_status(&extents), ..LogStatus::default() };
         Self {
@@ -80,7 +83,7 @@ impl SharedLog {
         }
     }
 
-    /// The status, which the log keeps up to date, for other threads.
+    /// Returns a shared handle through which other threads can read the log's current status.
     pub(super) fn shared_status(&self) -> Arc<Mutex<LogStatus>> {
         Arc::clone(&self.status)
     }
@@ -93,23 +96,24 @@ impl SharedLog {
         self.append_pipeline.incarnation()
     }
 
-    /// Sets the incarnation with which the node registered.
+    /// Sets the incarnation (the ID of this run of the process) that the node received when it registered.
     pub fn set_incarnation(&mut self, incarnation: Incarnation) {
         self.append_pipeline.set_incarnation(incarnation);
     }
 
-    /// Whether no request of this node is waiting or in flight.
+    /// Returns whether none of this node's requests is queued or in flight.
     pub fn is_idle(&self) -> bool {
         self.append_pipeline.is_idle()
     }
 
-    /// The last entry read of each shard, the directory first.
+    /// Returns the index of the last entry read from each shard, in shard order.
     fn read_to(&self) -> Vec<Index> {
         self.append_pipeline.shards().map(|shard| self.append_pipeline.last_read(shard)).collect()
     }
 
-    /// Subscribes a worker from these entries on. `on_drained` is called when a worker that was too
-    /// slow has read its buffer.
+    /// Subscribes a worker to the log, starting at the index given in `from` for each shard.
+    ///
+    /// `on_drained` is called when a worker that fell behind has drained its buffer.
     pub fn subscribe(
         &mut self,
         from: &BTreeMap<ShardId, Index>,
@@ -128,7 +132,7 @@ impl SharedLog {
         Ok(subscriber)
     }
 
-    /// Queues requests of a worker.
+    /// Queues a worker's requests for appending to `shard`. The worker is notified of any that are rejected.
     pub fn enqueue(&mut self, from: SubscriberId, shard: ShardId, requests: Vec<Request>, hint: Hint) {
         self.append_pipeline.add_hint(shard, hint);
         let refused: Vec<_> = requests
@@ -138,7 +142,8 @@ impl SharedLog {
         self.send_refusals(refused);
     }
 
-    /// The next append of every shard that has none in flight and is not backing off.
+    /// Returns the appends that are ready to be sent, at most one per shard. Skips shards that are awaiting a
+    /// response or backing off.
     pub fn next_appends(&mut self, now: Duration) -> Vec<Append> {
         if self.is_starting() {
             return Vec::new();
@@ -155,13 +160,16 @@ impl SharedLog {
         next_appends
     }
 
-    /// A node registers only once its workers have caught up with the log: from then on the other
-    /// nodes expect its heartbeats, and it can send none before it has read its own registration.
+    /// Returns whether the node has not registered yet and its workers are still catching up with the log.
+    ///
+    /// Appends, including the registration, are held back during this time. Other nodes expect heartbeats as
+    /// soon as a node has registered, but the node cannot send any until it has processed its own
+    /// registration.
     fn is_starting(&self) -> bool {
         self.append_pipeline.incarnation().is_none() && self.subscribers.is_any_behind()
     }
 
-    /// The earliest time at which a shard that is backing off may append again.
+    /// Returns the earliest time at which a failed append may be retried, or `None` if no retry is pending.
     pub fn next_append_at(&self) -> Option<Duration> {
         if self.is_starting() {
             return None;
@@ -169,17 +177,18 @@ impl SharedLog {
         self.appends.iter().filter_map(|retry| retry.at).min()
     }
 
-    /// When a heartbeat is due ahead of the regular interval.
+    /// Returns when the next extra heartbeat is due after a failure, or `None` if only regular heartbeats are
+    /// scheduled.
     pub fn next_heartbeat_at(&self) -> Option<Duration> {
         self.heartbeat.at
     }
 
-    /// A heartbeat starts now, whether it was due or not.
+    /// Records that a heartbeat is being sent, which cancels any scheduled extra heartbeat.
     pub fn heartbeat_started(&mut self) {
         self.heartbeat.at = None;
     }
 
-    /// Handles the store's answer to an append.
+    /// Handles the store's response to an append. Returns an error only if the node must exit.
     pub fn on_append_outcome(
         &mut self,
         shard: ShardId,
@@ -187,13 +196,13 @@ impl SharedLog {
         result: &Result<Index, StoreError>,
         now: Duration,
     ) -> Result<(), Fatal> {
-        let answer = match result {
+        let outcome = match result {
             Ok(index) => AppendOutcome::Committed(*index),
             Err(StoreError::Fatal(reason)) => return Err(reason.clone()),
             Err(StoreError::Refused(reason, _)) => AppendOutcome::Refused(*reason),
             Err(StoreError::Unavailable(_)) => AppendOutcome::Unknown { at: now },
         };
-        let refused = self.append_pipeline.on_append_outcome(shard, number, answer);
+        let refused = self.append_pipeline.on_append_outcome(shard, number, outcome);
         self.send_refusals(refused);
         match result {
             Ok(_) => {
@@ -206,8 +215,9 @@ impl SharedLog {
         Ok(())
     }
 
-    /// Handles the store's answer to a heartbeat. A heartbeat also finds out when a store that
-    /// refused writes accepts them again.
+    /// Handles the store's response to a heartbeat, and updates the leadership and the set of live nodes.
+    ///
+    /// A successful heartbeat also makes a read-only log writable again, unless the store is full.
     pub fn on_heartbeat(
         &mut self,
         result: Result<Heartbeat, StoreError>,
@@ -228,7 +238,7 @@ impl SharedLog {
             }
             Err(StoreError::Fatal(reason)) => return Err(reason),
             Err(error) => {
-                // A node that cannot reach the store does not know whether it still leads.
+                // A node that cannot reach the store cannot know whether it is still the leader.
                 locked(&self.status).leadership.leads = false;
                 self.failed(&error, now);
             }
@@ -236,9 +246,9 @@ impl SharedLog {
         Ok(())
     }
 
-    /// Handles the entries that the reader returned.
-    pub fn read(&mut self, read: Result<Batch, StoreError>, now: Duration) -> Result<(), Fatal> {
-        match read {
+    /// Handles the result of a read from the store, and delivers any new entries to the subscribers.
+    pub fn read(&mut self, result: Result<Batch, StoreError>, now: Duration) -> Result<(), Fatal> {
+        match result {
             Ok(batch) => self.deliver_entries(&batch),
             Err(StoreError::Fatal(reason)) => Err(reason),
             Err(error) => {
@@ -248,31 +258,32 @@ impl SharedLog {
         }
     }
 
-    /// The reads from the store that workers need to catch up.
+    /// Returns the store reads to start so that lagging workers can catch up.
     pub fn catch_up_reads(&mut self) -> Vec<CatchUpRead> {
         let read = self.read_to();
         self.subscribers.catch_up_reads(&read, self.options.subscriber_buffer_bytes)
     }
 
-    /// Handles the result of such a read.
+    /// Handles the result of a catch-up read, and delivers the entries to the lagging worker. A failed read
+    /// is retried later.
     pub fn on_catch_up_read(
         &mut self,
-        wanted: CatchUpRead,
+        request: CatchUpRead,
         result: Result<Vec<StoredEntry>, StoreError>,
     ) -> Result<(), Fatal> {
         let stored = match result {
             Ok(stored) => stored,
             Err(StoreError::Fatal(reason)) => return Err(reason),
             Err(_) => {
-                self.subscribers.on_catch_up_read(wanted, None);
+                self.subscribers.on_catch_up_read(request, None);
                 return Ok(());
             }
         };
         let mut batch = Vec::with_capacity(stored.len());
         let mut bytes = 0;
-        // Later entries were not read yet by this node, and will be delivered once they are.
-        let last = self.append_pipeline.last_read(wanted.shard);
-        for (expected, StoredEntry { shard, index, time_ms, payload }) in (wanted.after.0 + 1..).zip(&stored)
+        // Skip entries beyond this node's last read. They are delivered when the reader reaches them.
+        let last = self.append_pipeline.last_read(request.shard);
+        for (expected, StoredEntry { shard, index, time_ms, payload }) in (request.after.0 + 1..).zip(&stored)
         {
             if *index > last {
                 break;
@@ -291,14 +302,14 @@ impl SharedLog {
         if batch.is_empty() {
             return Err(format!(
                 "shard {}: the store has no entries after {}, but had entry {last} before",
-                wanted.shard, wanted.after
+                request.shard, request.after
             ));
         }
-        self.subscribers.on_catch_up_read(wanted, Some((batch.into(), bytes)));
+        self.subscribers.on_catch_up_read(request, Some((batch.into(), bytes)));
         Ok(())
     }
 
-    /// Checks that a snapshot does not go beyond the entries that were read.
+    /// Returns an error if the snapshot covers entries that this node has not read yet.
     pub fn check_snapshot(&self, snapshot: &NewSnapshot) -> Result<(), SnapshotError> {
         let (shard, given) = (snapshot.meta.shard, snapshot.meta.index);
         let last = self.append_pipeline.last_read(shard);
@@ -308,11 +319,11 @@ impl SharedLog {
     /// Records that the store has saved a snapshot.
     pub fn on_snapshot_saved(&mut self, saved: &Snapshot) {
         let shard = saved.meta.shard;
-        // Workers take snapshots of their own accord too, and under load entries follow each one. One that is due stays so.
+        // Workers also take snapshots on their own, and under load new entries follow every snapshot. If a
+        // snapshot is due, it stays due unless this one covers all entries read so far.
         let since_snapshot = &mut self.bytes_since_snapshot[usize::from(shard.0)];
-        if *since_snapshot < self.options.snapshot_bytes
-            || saved.meta.index == self.append_pipeline.last_read(shard)
-        {
+        let is_snapshot_due = *since_snapshot >= self.options.snapshot_bytes;
+        if !is_snapshot_due || saved.meta.index == self.append_pipeline.last_read(shard) {
             *since_snapshot = 0;
         }
         let extent = &mut self.extents[usize::from(shard.0)];
@@ -320,17 +331,18 @@ impl SharedLog {
         extent.first = extent.first.max(Index(extent.snapshot.0 + 1));
         extent.snapshot = saved.meta.index;
         let mut status = locked(&self.status);
-        let of_shard = status.shards.entry(shard).or_default();
-        (of_shard.first, of_shard.snapshot) = (extent.first, extent.snapshot);
+        let shard_status = status.shards.entry(shard).or_default();
+        shard_status.first = extent.first;
+        shard_status.snapshot = extent.snapshot;
     }
 
-    /// Records that the store has not saved a snapshot, so that it is requested again if it blocks
-    /// compaction.
+    /// Records that saving a snapshot failed, so that the snapshot is requested again if compaction still
+    /// needs it.
     pub fn on_snapshot_failed(&mut self) {
         self.snapshot_requested_for = None;
     }
 
-    /// Notifies the workers that the node is ending.
+    /// Records a fatal error in the status and notifies all workers that the node is about to exit.
     pub(super) fn fail(&self, reason: &Arc<str>) {
         locked(&self.status).fatal = Some(Arc::clone(reason));
         self.subscribers.broadcast(&Delivery::Fatal(Arc::clone(reason)));
@@ -339,19 +351,21 @@ impl SharedLog {
     fn deliver_entries(&mut self, Batch { entries, is_by_timer }: &Batch) -> Result<(), Fatal> {
         let before = self.read_to();
         let mut batch = Vec::with_capacity(entries.len());
-        let (mut bytes, writes_snapshots) = (0, self.writes_snapshots());
+        let mut bytes = 0;
+        let writes_snapshots = self.writes_snapshots();
         for stored in entries {
             let read = self.append_pipeline.read(stored.shard, stored.index, stored.time_ms, &stored.payload);
             if let Some(entry) = read.map_err(|error| error.to_string())? {
                 bytes += stored.payload.len();
                 let since_snapshot = &mut self.bytes_since_snapshot[usize::from(stored.shard.0)];
                 *since_snapshot += stored.payload.len() as u64;
-                // Removed messages take their space until the next snapshot.
+                // Removed messages occupy space until the next snapshot, so make a snapshot due.
                 if entry.proposals.iter().any(|proposal| proposal.command.removes_history()) {
                     *since_snapshot = self.options.snapshot_bytes.max(*since_snapshot);
                 }
                 if entry.has_sweep() {
-                    // A node that leads later need not repeat the leader's snapshot.
+                    // Other nodes reset their count, so that a later leader does not repeat the current
+                    // leader's snapshot.
                     *since_snapshot = if writes_snapshots { self.options.snapshot_bytes } else { 0 };
                 }
                 batch.push((stored.shard, entry));
@@ -379,32 +393,36 @@ impl SharedLog {
         Ok(())
     }
 
-    /// Requests a snapshot of the shard that blocks compaction in the store, if there is one.
+    /// Requests a snapshot of `shard`, whose old entries prevent the store from compacting its log. Does
+    /// nothing if `shard` is `None`.
     pub(super) fn on_compaction_blocked(&mut self, shard: Option<ShardId>) {
         let Some(shard) = shard else { return };
-        // Once for each snapshot: the store needs a moment to compact after it.
-        let newest = self.extents.get(usize::from(shard.0)).map(|extent| (shard, extent.snapshot));
-        // The store may be ahead of the workers, which would find nothing new.
-        if newest.is_some_and(|(_, covered)| covered < self.append_pipeline.last_read(shard))
-            && newest != self.snapshot_requested_for
-        {
-            self.snapshot_requested_for = newest;
+        // Make only one request per snapshot index, because the store needs time to compact after a snapshot.
+        let latest = self.extents.get(usize::from(shard.0)).map(|extent| (shard, extent.snapshot));
+        // The store may be ahead of the workers, which would then have nothing new to snapshot.
+        let has_new_entries =
+            latest.is_some_and(|(_, covered)| covered < self.append_pipeline.last_read(shard));
+        if has_new_entries && latest != self.snapshot_requested_for {
+            self.snapshot_requested_for = latest;
             self.subscribers.broadcast(&Delivery::SnapshotWanted { shard });
         }
     }
 
-    /// Requests a snapshot of the next shard that has entries behind its last one: the store can then
-    /// remove them.
+    /// Requests a snapshot of one shard so that a full store can delete that shard's old entries.
+    ///
+    /// Shards with entries after their latest snapshot are chosen round-robin, at most one per
+    /// `reclaim_interval`.
     fn make_space(&mut self, now: Duration) {
         if self.space_requested_at.is_some_and(|at| now < at + self.options.space_interval) {
             return;
         }
         let count = self.extents.len();
         let read = self.read_to();
-        let is_behind = |shard: &usize| read[*shard] > self.extents[*shard].snapshot;
-        let next = (1..=count).map(|step| (self.space_requested_of + step) % count).find(is_behind);
+        let has_new_entries = |shard: &usize| read[*shard] > self.extents[*shard].snapshot;
+        let next = (1..=count).map(|step| (self.space_requested_of + step) % count).find(has_new_entries);
         let Some(shard) = next else { return };
-        (self.space_requested_at, self.space_requested_of) = (Some(now), shard);
+        self.space_requested_at = Some(now);
+        self.space_requested_of = shard;
         let shard = ShardId(u16::try_from(shard).expect("shards are numbered by u16"));
         self.subscribers.broadcast(&Delivery::SnapshotWanted { shard });
     }
@@ -413,8 +431,10 @@ impl SharedLog {
         self.options.snapshot_writers.include(&locked(&self.status).leadership)
     }
 
-    /// Requests a snapshot of every shard that has grown enough. Where only the leader writes
-    /// snapshots, the other nodes request none: the store would already have a newer one.
+    /// Requests a snapshot of every shard that has grown by at least the snapshot threshold.
+    ///
+    /// Does nothing on a node that does not write snapshots, because the store would already have a newer
+    /// snapshot from the leader.
     fn want_snapshots(&mut self) {
         if !self.writes_snapshots() {
             return;
@@ -427,18 +447,20 @@ impl SharedLog {
         }
     }
 
-    /// Handles an append that was refused or not answered, which may concern this shard only. After
-    /// a while the shard becomes read-only, and the subscribers are notified which of their
-    /// requests are in doubt.
+    /// Handles an append that was rejected or got no response, and schedules a retry for its shard.
+    ///
+    /// The failure may affect only this shard. If the outcome of the append stays unknown, the shard becomes
+    /// read-only and subscribers are told which of their requests are in doubt.
     fn append_failed(&mut self, shard: ShardId, error: &StoreError, now: Duration) {
         self.appends[usize::from(shard.0)].failed(now, &self.options);
-        // A shared store refuses all shards alike; a full disk is that of the node that leads this
-        // shard.
+        // A rejection by a shared store applies to all shards. A full disk affects only the node that leads
+        // this shard.
         if let StoreError::Refused(reason, detail) = error
             && *reason != Reason::DiskFull
         {
             self.enter_read_only(*reason, detail);
-            // The memory that is left may be enough for the heartbeats, but not for this.
+            // The store may have enough memory left for heartbeats but not for appends, in which case no
+            // heartbeat reports it as full.
             if *reason == Reason::StoreFull {
                 self.make_space(now);
             }
@@ -460,7 +482,10 @@ impl SharedLog {
         self.publish_read_only();
     }
 
-    /// Handles a store that refused or did not answer. After a while the log becomes read-only.
+    /// Handles a failed heartbeat or read, and schedules an extra heartbeat.
+    ///
+    /// The log becomes read-only immediately after a rejection, or once the store has been unreachable for
+    /// `unreachable_timeout`.
     fn failed(&mut self, error: &StoreError, now: Duration) {
         self.heartbeat.failed(now, &self.options);
         match error {
@@ -479,7 +504,7 @@ impl SharedLog {
         if self.append_pipeline.read_only_reason() == Some(reason) {
             return;
         }
-        tracing::warn!(%reason, error = detail, "the log refuses new requests; reading still works");
+        tracing::warn!(%reason, error = detail, "the log is read-only and rejects new requests");
         let refused = self.append_pipeline.set_read_only(Some(reason));
         self.publish_read_only();
         self.subscribers.broadcast(&Delivery::ReadOnly(Some(reason)));
@@ -487,11 +512,14 @@ impl SharedLog {
     }
 
     fn leave_read_only(&mut self) {
-        (self.unreachable_since, self.heartbeat) = (None, Retry::default());
+        self.unreachable_since = None;
+        self.heartbeat = Retry::default();
         if self.append_pipeline.read_only_reason().is_some() {
             tracing::info!("the log accepts requests again");
             self.append_pipeline.set_read_only(None);
-            self.appends.iter_mut().for_each(|retry| retry.at = None);
+            for retry in &mut self.appends {
+                retry.at = None;
+            }
             self.publish_read_only();
             self.subscribers.broadcast(&Delivery::ReadOnly(None));
         }
@@ -511,7 +539,7 @@ impl SharedLog {
     }
 }
 
-/// When a failed operation may be retried.
+/// The backoff state of a failing operation.
 #[derive(Clone, Copy, Debug, Default)]
 struct Retry {
     at: Option<Duration>,
@@ -519,7 +547,7 @@ struct Retry {
 }
 
 impl Retry {
-    /// Schedules a retry, unless one is already scheduled.
+    /// Records a failure and schedules a retry, unless a retry is already pending.
     fn failed(&mut self, now: Duration, options: &SharedOptions) {
         let since = *self.failing_since.get_or_insert(now);
         if self.is_due(now) {

@@ -40,51 +40,56 @@ use crate::{
 /// Limits and intervals of a [`SharedLogHandle`].
 #[derive(Clone, Debug)]
 pub struct SharedOptions {
-    /// Requests that may wait for the thread.
+    /// Maximum number of requests in the log thread's queue.
     pub queue_requests: usize,
     pub queue_bytes: usize,
-    /// Bytes of requests in one append.
+    /// Maximum total size of the requests in one append, in bytes.
     pub append_bytes: usize,
-    /// Bytes of entries buffered for a subscriber; it gets the rest from the store.
+    /// Maximum number of entry bytes buffered for a subscriber. A subscriber that falls further behind
+    /// catches up from the store.
     pub subscriber_buffer_bytes: usize,
-    /// Bytes of entries after which a new snapshot of a shard is requested.
+    /// Number of bytes by which a shard's log must grow before a new snapshot is requested.
     pub snapshot_bytes: u64,
-    /// Interval between snapshots that make space in a full store.
+    /// Minimum interval between snapshots that are requested to free space in a full store.
     pub space_interval: Duration,
-    /// Interval between two heartbeats.
+    /// Interval between heartbeats.
     pub heartbeat_interval: Duration,
-    /// Reads within [`HINT_TIMEOUT`](super::reading::HINT_TIMEOUT) after which a node waits for hints.
+    /// Number of reads within [`HINT_TIMEOUT`](super::reading::HINT_TIMEOUT) at which the room counts as
+    /// busy.
+    ///
+    /// In a busy room, a node stops waking for every entry and waits for hints (notifications addressed to
+    /// it) instead.
     pub busy_reads: usize,
-    /// Delay before a retry; proportional to the duration of the failure.
+    /// Bounds of the retry delay, which grows in proportion to how long the operation has been failing.
     pub backoff: Backoff,
-    /// Time without an answer after which the store counts as unreachable.
+    /// How long the store may fail to respond before it is considered unreachable.
     pub unreachable_timeout: Duration,
-    /// Longest time that an orderly stop waits for pending requests.
+    /// Maximum time that a graceful shutdown waits for pending requests.
     pub shutdown_timeout: Duration,
     /// Which nodes write snapshots.
     pub snapshot_writers: SnapshotWriters,
-    /// The reason for refusing requests while the store does not answer.
+    /// The reason reported for requests that are rejected because the store is unreachable.
     pub unreachable_reason: Reason,
 }
 
 /// Which nodes write snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotWriters {
-    /// One node for all.
+    /// Only the leader writes snapshots, which all nodes share.
     Leader,
-    /// Every node its own.
+    /// Every node writes its own snapshots.
     EveryNode,
 }
 
 impl SnapshotWriters {
-    pub(super) fn include(self, own: &Leadership) -> bool {
-        self == Self::EveryNode || own.leads
+    pub(super) fn include(self, leadership: &Leadership) -> bool {
+        self == Self::EveryNode || leadership.leads
     }
 }
 
 impl Default for SharedOptions {
     fn default() -> Self {
-        // The workers meet the same limits, wherever the log is stored.
+        // Workers get the same limits regardless of where the log is stored.
         let HandleOptions { queue_requests, queue_bytes, subscriber_buffer_bytes, .. } =
             HandleOptions::default();
         Self {
@@ -106,11 +111,11 @@ impl Default for SharedOptions {
 }
 
 impl SharedOptions {
-    /// Options for a store that consists of the nodes themselves.
+    /// Returns the options for a log that the chat nodes replicate among themselves with Raft.
     pub fn for_replicated_log() -> Self {
         let defaults = Self::default();
         Self {
-            // A new leader may be elected quickly.
+            // Retry sooner, because a new leader may be elected quickly.
             backoff: Backoff { first: Duration::from_millis(20), ..defaults.backoff },
             snapshot_writers: SnapshotWriters::EveryNode,
             unreachable_reason: Reason::NoQuorum,
@@ -119,7 +124,7 @@ impl SharedOptions {
     }
 }
 
-/// Batches that may be read ahead of delivery.
+/// Maximum number of batches that are read from the store but not yet delivered.
 const READ_AHEAD: usize = 4;
 
 pub struct SharedLogHandle<S: Store> {
@@ -127,15 +132,18 @@ pub struct SharedLogHandle<S: Store> {
     store: Arc<S>,
     status: Arc<Mutex<LogStatus>>,
     options: SharedOptions,
-    /// The store has hints, and every node sends them.
+    /// Whether this node may wait for hints (targeted wake-up notifications) instead of waking for every
+    /// entry. Requires that the store supports hints and that every node sends them.
     allows_hints: Arc<AtomicBool>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl<S: Store> SharedLogHandle<S> {
-    /// Starts the thread on the runtime that the store's connections were created on. `extents` is
-    /// what the store held a moment ago: those entries must be read through a subscription, or be
-    /// covered by the snapshots that the node starts with.
+    /// Spawns the log thread and returns a handle to it.
+    ///
+    /// `runtime` must be the runtime on which the store's connections were created. `extents` is the range of
+    /// entries that the store currently holds for each shard. Those entries must either be read through a
+    /// subscription or be covered by the node's initial snapshots.
     pub fn start(
         store: Arc<S>,
         extents: Vec<Extent>,
@@ -146,22 +154,23 @@ impl<S: Store> SharedLogHandle<S> {
         let (handle, running) = Self::new(store, extents, options, on_fatal);
         let thread = std::thread::Builder::new().name("log".to_owned()).spawn(move || {
             runtime.block_on(running);
-            // Connections of the store may be in a call that does not end.
+            // Do not wait for the store's connections, which may be blocked in a call that never returns.
             runtime.shutdown_background();
         })?;
-        *handle.thread.lock().expect("nobody else has it yet") = Some(thread);
+        *handle.thread.lock().expect("the handle is not shared yet") = Some(thread);
         Ok(handle)
     }
 
-    /// Returns the log and the future that runs it, which must be polled on the store's runtime.
-    /// The future completes when the log is stopped or has failed.
+    /// Creates the handle and the future that drives the log, without spawning a thread.
+    ///
+    /// The future must be polled on the store's runtime. It completes when the log is stopped or fails.
     pub fn new(
         store: Arc<S>,
         extents: Vec<Extent>,
         options: SharedOptions,
         on_fatal: OnFatal,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
-        let (asking, items) = inbox();
+        let (sender, items) = inbox();
         let after = extents.iter().map(|extent| extent.last).collect();
         let log = SharedLog::new(extents, options.clone());
         let status = log.shared_status();
@@ -169,7 +178,7 @@ impl<S: Store> SharedLogHandle<S> {
         let thread = Thread {
             store: Arc::clone(&store),
             log,
-            inbox: asking.clone(),
+            inbox: sender.clone(),
             options: options.clone(),
             started: Instant::now(),
             appends: FuturesUnordered::new(),
@@ -186,16 +195,16 @@ impl<S: Store> SharedLogHandle<S> {
                 on_fatal(&reason);
             }
         };
-        (Self { inbox: asking, store, status, options, allows_hints, thread: Mutex::default() }, running)
+        (Self { inbox: sender, store, status, options, allows_hints, thread: Mutex::default() }, running)
     }
 
-    /// Like [`Log::subscribe`], but returns without waiting for the result.
+    /// Like [`Log::subscribe`], but returns a receiver for the result instead of blocking.
     pub fn request_subscription(
         &self,
         from: BTreeMap<ShardId, Index>,
     ) -> std_mpsc::Receiver<Result<Subscriber, SubscribeError>> {
         let (answer, result) = std_mpsc::sync_channel(1);
-        // If the log has stopped, `answer` is dropped with the item.
+        // If the log has stopped, the reply sender is dropped with the item.
         self.inbox.push(Item::Subscribe { from, answer });
         result
     }
@@ -261,7 +270,7 @@ impl<S: Store> Log for SharedLogHandle<S> {
 
     fn save_snapshot(&self, snapshot: NewSnapshot) -> oneshot::Receiver<Result<Snapshot, SnapshotError>> {
         let (answer, result) = oneshot::channel();
-        // If the thread has ended, `answer` is dropped with the item, which tells the caller.
+        // If the thread has stopped, the reply sender is dropped with the item, which notifies the caller.
         self.inbox.push(Item::Save { snapshot: Box::new(snapshot), answer });
         result
     }
@@ -284,7 +293,8 @@ impl<S: Store> Log for SharedLogHandle<S> {
         self.options.snapshot_writers.include(&locked(&self.status).leadership)
     }
 
-    /// Where other nodes continue the log, one of them writes the snapshots.
+    /// Returns whether this node should write final snapshots at shutdown. That is unnecessary if only the
+    /// leader writes snapshots, because another node takes over.
     fn wants_last_snapshots(&self) -> bool {
         self.options.snapshot_writers == SnapshotWriters::EveryNode
     }
@@ -294,7 +304,7 @@ impl<S: Store> Log for SharedLogHandle<S> {
         self.inbox.push(Item::Stop);
         let thread = self.thread.lock().expect("no thread panics while it stops the log").take();
         if let Some(thread) = thread {
-            // A panic was printed where it happened, and there is nothing left to save.
+            // A panic in the thread has already been printed, and there is nothing left to save.
             let _ = thread.join();
         }
     }
@@ -315,7 +325,8 @@ struct Thread<S: Store> {
     saves: FuturesUnordered<BoxFuture<'static, Saved>>,
     heartbeat_in_flight: Option<BoxFuture<'static, Result<Heartbeat, StoreError>>>,
     allows_hints: Arc<AtomicBool>,
-    /// This node, while its reader may wait for hints.
+    /// Tells the reader task whether it may wait for hints (targeted wake-up notifications). Holds this
+    /// node's incarnation if so, and `None` otherwise.
     hinted: watch::Sender<Option<Incarnation>>,
 }
 
@@ -351,40 +362,40 @@ impl<S: Store> Thread<S> {
         ));
         let mut heartbeats = interval(self.options.heartbeat_interval);
         heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut taken = Vec::new();
-        let mut stop_by = None;
+        let mut received = Vec::new();
+        let mut stop_deadline = None;
         loop {
             self.fetch();
             self.send_appends();
             if self.log.next_heartbeat_at().is_some_and(|at| at <= self.now()) {
                 self.heartbeat();
             }
-            if let Some(deadline) = stop_by
+            if let Some(deadline) = stop_deadline
                 && ((self.log.is_idle() && self.saves.is_empty()) || Instant::now() >= deadline)
             {
                 reading.abort();
                 self.leave().await;
                 return Ok(());
             }
-            let tries_at = [self.log.next_append_at(), self.log.next_heartbeat_at()];
-            let tries_at = tries_at.into_iter().flatten().map(|at| self.started + at);
-            let wake_at = tries_at.chain(stop_by).min();
+            let retry_times = [self.log.next_append_at(), self.log.next_heartbeat_at()];
+            let retry_times = retry_times.into_iter().flatten().map(|at| self.started + at);
+            let wake_at = retry_times.chain(stop_deadline).min();
             tokio::select! {
                 biased;
                 batch = read.recv() => match batch {
                     Some(batch) => self.log.read(batch, self.now())?,
-                    None => return Err("the task that reads from the store ended".to_owned()),
+                    None => return Err("the task that reads from the store stopped unexpectedly".to_owned()),
                 },
                 Some((shard, number, result)) = self.appends.next() => {
                     self.log.on_append_outcome(shard, number, &result, self.now())?;
                 }
-                count = items.recv_many(&mut taken, 1024), if stop_by.is_none() => {
+                count = items.recv_many(&mut received, 1024), if stop_deadline.is_none() => {
                     if count == 0 {
-                        stop_by = Some(Instant::now() + self.options.shutdown_timeout);
+                        stop_deadline = Some(Instant::now() + self.options.shutdown_timeout);
                     }
-                    for item in taken.drain(..) {
+                    for item in received.drain(..) {
                         if matches!(item, Item::Stop) {
-                            stop_by = Some(Instant::now() + self.options.shutdown_timeout);
+                            stop_deadline = Some(Instant::now() + self.options.shutdown_timeout);
                         }
                         self.on_item(item);
                     }
@@ -404,7 +415,7 @@ impl<S: Store> Thread<S> {
                     self.log.on_compaction_blocked(self.store.compaction_blocked_by());
                 }
                 _ = heartbeats.tick() => self.heartbeat(),
-                // The next iteration does what is due.
+                // The next iteration performs whatever is due.
                 () = sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
             }
         }
@@ -416,7 +427,7 @@ impl<S: Store> Thread<S> {
             tokio::time::timeout(self.options.unreachable_timeout, self.store.leave(incarnation)).await;
         if !matches!(left, Ok(Ok(()))) {
             tracing::info!(
-                "cannot announce the stop of this node; the other nodes will notice its missing heartbeats"
+                "cannot announce this node's shutdown; the other nodes will detect it from the missing heartbeats"
             );
         }
     }
@@ -436,7 +447,7 @@ impl<S: Store> Thread<S> {
                 let subscriber = self.log.subscribe(&from, move || {
                     inbox.push(Item::Drained);
                 });
-                // If the caller has gone, its subscriber is dropped with the answer.
+                // If the caller has gone, the subscriber is dropped with the reply.
                 let _ = answer.send(subscriber);
             }
             Item::Save { snapshot, answer } => {
@@ -460,7 +471,7 @@ impl<S: Store> Thread<S> {
         }
     }
 
-    /// Sends the next append of every shard that has none in flight.
+    /// Starts sending every append that is ready, at most one per shard.
     fn send_appends(&mut self) {
         for Append { shard, number, payload, hint } in self.log.next_appends(self.now()) {
             let store = Arc::clone(&self.store);
@@ -476,14 +487,15 @@ impl<S: Store> Thread<S> {
             && self.heartbeat_in_flight.is_none()
         {
             let store = Arc::clone(&self.store);
-            let (allows_hints, hinted) = (self.allows_hints.load(Ordering::Acquire), self.hinted.clone());
-            let beating = async move {
+            let allows_hints = self.allows_hints.load(Ordering::Acquire);
+            let hinted = self.hinted.clone();
+            let request = async move {
                 let heartbeat = store.heartbeat(incarnation).await?;
-                // A node that is alone needs every entry.
+                // The only live node needs every entry, so it does not wait for hints.
                 hinted.send_replace((allows_hints && heartbeat.alive.len() > 1).then_some(incarnation));
                 Ok(heartbeat)
             };
-            self.heartbeat_in_flight = Some(beating.boxed());
+            self.heartbeat_in_flight = Some(request.boxed());
         }
     }
 
@@ -505,7 +517,7 @@ impl<S: Store> Thread<S> {
     }
 }
 
-/// Waits for the future if there is one; otherwise never completes.
+/// Awaits `pending` if it is `Some`. Never completes if it is `None`.
 async fn wait<T>(pending: &mut Option<BoxFuture<'static, T>>) -> T {
     match pending {
         Some(pending) => pending.await,

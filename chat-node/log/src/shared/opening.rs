@@ -1,4 +1,5 @@
-//! The means to open a log in a store: the files with its URL and certificates, and the errors.
+//! Types for opening a store: the files that contain its URL and CA certificates, their reloading, and
+//! errors.
 
 use std::{
     fs::File,
@@ -9,20 +10,20 @@ use std::{
 
 use super::store::{Extent, Snapshots, StoreError};
 
-/// A store, and its content when it was opened.
+/// A newly opened store, together with its entry ranges and latest snapshots at the time of opening.
 pub struct Opened<S> {
     pub store: S,
     pub extents: Vec<Extent>,
     pub snapshots: Snapshots,
 }
 
-/// Why a store cannot be used. The message is for the person who configures it.
+/// An error opening a store. The message is intended for the administrator who configures the store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// Trying again may help.
+    /// A transient error. A retry may succeed.
     #[error("{0}")]
     Unavailable(String),
-    /// Trying again does not help until the configuration or the store is changed.
+    /// A permanent error. Retries will fail until the configuration or the store is changed.
     #[error("{0}")]
     Unusable(String),
 }
@@ -45,27 +46,26 @@ impl From<OpenError> for StoreError {
     }
 }
 
-/// Size limit of the file with the URL.
+/// Maximum size of the file that contains the store's URL.
 const MAX_URL_BYTES: u64 = 64 << 10;
-/// Size limit of the file with CA certificates: that of a ConfigMap. Bundles of all CAs of a system or a cloud have
-/// about 200 KiB.
+/// Maximum size of the CA certificate file, equal to the size limit of a ConfigMap. The complete CA bundle of
+/// an operating system or cloud provider is about 200 KiB.
 const MAX_CA_BYTES: u64 = 1 << 20;
 
-/// The files that lead to a store. Their content may change while a node runs, for example when a
-/// password is rotated.
+/// Paths of the files needed to connect to a store. Their contents may change while the node runs, for
+/// example when a password is rotated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CredentialFiles {
-    /// File with the store's URL. Its content is never logged.
+    /// Path of the file that contains the store's URL. The contents are never logged.
     pub url: PathBuf,
-    /// File with the CA certificates (PEM) that verify the store's certificate, if not those of the
-    /// system.
+    /// Path of the PEM file with the CA certificates that verify the store. `None` uses the system's CAs.
     pub ca: Option<PathBuf>,
 }
 
-/// The content of the files. It is compared, but never logged.
+/// The contents of the [`CredentialFiles`]. They are compared to detect changes, and must never be logged.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
-    /// Empty if the file is not a text.
+    /// The store's URL, or an empty string if the file is not valid text.
     pub url: String,
     pub ca: Option<Vec<u8>>,
 }
@@ -84,17 +84,23 @@ fn read(path: &Path, max_bytes: u64) -> Result<Vec<u8>, OpenError> {
         .and_then(|file| file.take(max_bytes + 1).read_to_end(&mut bytes))
         .map_err(|error| OpenError::Unavailable(format!("cannot read {}: {error}", path.display())))?;
     if bytes.len() as u64 > max_bytes {
-        let reason =
-            format!("{} is larger than {} KiB. Remove what is not needed", path.display(), max_bytes >> 10);
+        let reason = format!(
+            "{} is larger than {} KiB. Remove unneeded content from it",
+            path.display(),
+            max_bytes >> 10
+        );
         return Err(OpenError::Unusable(reason));
     }
     Ok(bytes)
 }
 
-/// Derives how to connect from the content of the files; their names are for messages.
+/// A function that parses credentials into a store's connection settings. The file paths are used only in
+/// error messages.
 pub type ParseEndpoint<E> = fn(&Credentials, &CredentialFiles) -> Result<E, OpenError>;
 
-/// Where a store is and how to sign in there, as the files say now.
+/// A store's address and credentials, which are reloaded from files.
+///
+/// An epoch counter increases whenever the files change, so that outdated connections can be detected.
 pub struct Endpoint<E> {
     files: CredentialFiles,
     parse: ParseEndpoint<E>,
@@ -103,9 +109,9 @@ pub struct Endpoint<E> {
 
 #[derive(Default)]
 struct State {
-    /// The content of the files when the last connection was made.
+    /// The most recent valid contents of the credential files, or `None` before the first successful read.
     credentials: Option<Credentials>,
-    /// The error in the current files, if they are invalid. Logged once.
+    /// The error from the last reload, if it failed. Stored so that the same error is logged only once.
     last_error: Option<OpenError>,
     epoch: u64,
 }
@@ -115,9 +121,11 @@ impl<E> Endpoint<E> {
         Self { files, parse, state: Mutex::default() }
     }
 
-    /// Reads the files for a new connection. Invalid files end a node that starts; a node that has
-    /// been connected waits until they are corrected, since all nodes of a room read the same files.
-    /// Returns the epoch of the connection as well.
+    /// Reads the credential files, and returns the settings for a new connection together with the current
+    /// epoch.
+    ///
+    /// Invalid files are a permanent error only at startup. Afterwards the error is transient and the node
+    /// waits for a fix, because all nodes of a room read the same files and would exit together.
     pub fn read(&self) -> Result<(E, u64), OpenError> {
         let read = self.parsed();
         let mut state = self.state();
@@ -136,8 +144,10 @@ impl<E> Endpoint<E> {
         }
     }
 
-    /// Reads the files again, and returns whether they changed, so that connections must be replaced.
-    /// Existing connections survive invalid files.
+    /// Rereads the credential files and returns whether they changed, in which case the caller must
+    /// reconnect.
+    ///
+    /// If the files are invalid, logs a warning and returns `false`, so existing connections stay open.
     pub fn reload(&self) -> bool {
         let read = self.parsed();
         let mut state = self.state();
@@ -165,12 +175,13 @@ impl<E> Endpoint<E> {
         }
     }
 
-    /// Whether a connection of this epoch still matches the files.
+    /// Returns whether a connection opened in `epoch` is still up to date. The epoch advances when the
+    /// credentials change or connections are invalidated.
     pub fn is_current(&self, epoch: u64) -> bool {
         self.state().epoch == epoch
     }
 
-    /// Makes all present connections outdated.
+    /// Marks all existing connections as outdated by advancing the epoch.
     pub fn begin_epoch(&self) {
         self.state().epoch += 1;
     }

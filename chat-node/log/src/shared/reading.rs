@@ -1,9 +1,14 @@
-//! The task that reads from the store, and what it waits for: any entry, or a hint.
+//! The task that reads new entries from the store, and its choice between waking for every entry and waiting
+//! for hints.
 //!
-//! Waking costs a node far more than applying an entry. In a busy room a node therefore waits for a
-//! [`Hint`](chat_entry::hint::Hint), and reads what its clients do not need in batches. A timer bounds the delay
-//! that a lost hint causes. Where hints save nothing, the node waits for any entry: in a quiet room, which the timer
-//! would keep awake, and while nearly every entry has a hint for it.
+//! Waking up costs a node far more than applying an entry. In a busy room, a node therefore sleeps until a
+//! [`Hint`](chat_entry::hint::Hint) signals an entry that its clients need, and reads all other entries in
+//! batches. A timer bounds the delay caused by a lost hint.
+//!
+//! The node wakes for every entry when hints would save nothing:
+//!
+//! - in a quiet room, where the timer would wake the node more often than the entries do;
+//! - while nearly every entry carries a hint for this node.
 
 use std::time::Duration;
 
@@ -16,37 +21,51 @@ use tokio::{
 use super::store::{Batch, Reader, StoreError};
 use crate::backoff::Backoff;
 
-/// Longest wait for a hint.
+/// Maximum time that a node waits for a hint (a wake-up notification) before it reads new entries anyway.
 pub const HINT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Reads after which a node checks whether hints pay, and the entries that they must have returned. A read after a hint
-/// costs more, so saving a quarter of the reads is too little.
+/// Number of reads after which a node re-evaluates whether waiting for hints (targeted wake-up notifications)
+/// saves enough reads.
 const TRIAL_READS: usize = 32;
+/// Minimum number of entries that the reads of one evaluation window must return for the node to keep waiting
+/// for hints.
+///
+/// A read triggered by a hint costs more than a normal read, so saving only a quarter of the reads is not
+/// enough.
 const TRIAL_ENTRIES: usize = 48;
-/// Time without hints after they saved too little.
+/// How long a node stops using hints (targeted wake-up notifications) after they saved too few reads.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Reads until the thread drops the receiver. `hinted` has this node while hints can reach it.
+/// Reads entries from the store and sends them to `batches` until the receiver is dropped.
+///
+/// `hint_recipient` holds this node's incarnation while the node may wait for hints (targeted wake-up
+/// notifications).
 pub(super) async fn read_on<R: Reader>(
     mut reader: R,
     batches: mpsc::Sender<Result<Batch, StoreError>>,
-    hinted: watch::Receiver<Option<Incarnation>>,
-    busy_reads: usize,
+    hint_recipient: watch::Receiver<Option<Incarnation>>,
+    busy_read_threshold: usize,
     backoff: Backoff,
 ) {
     let mut failing_since = None;
     let mut waiting = Waiting::for_entries(Instant::now());
     loop {
-        let node = hinted.borrow().filter(|_| matches!(waiting, Waiting::ForHints { .. }));
+        let node = hint_recipient.borrow().filter(|_| matches!(waiting, Waiting::ForHints { .. }));
         let read = match node {
             Some(node) => reader.next_hinted(node, hint_timeout()).await.map(directory_last),
             None => reader.next().await.map(Batch::from),
         };
         let now = Instant::now();
-        (waiting, failing_since) = match &read {
-            Ok(batch) => (waiting.after(batch, busy_reads, now), None),
-            Err(_) => (Waiting::for_entries(now), failing_since.or(Some(now))),
-        };
+        match &read {
+            Ok(batch) => {
+                waiting = waiting.after(batch, busy_read_threshold, now);
+                failing_since = None;
+            }
+            Err(_) => {
+                waiting = Waiting::for_entries(now);
+                failing_since = failing_since.or(Some(now));
+            }
+        }
         if batches.send(read).await.is_err() {
             return;
         }
@@ -64,8 +83,11 @@ fn hint_timeout() -> Duration {
     HINT_TIMEOUT
 }
 
-/// Messages that have waited are older than the session whose opening woke the node, and must be in its history.
-/// Workers hold back the entries that depend on the directory.
+/// Moves the entries of the directory shard (shard 0) to the end of the batch.
+///
+/// The node may have been woken by a new session. Messages written while the node slept are older than that
+/// session and must be in its history, so they are applied first. This is safe because workers hold back
+/// entries that depend on the directory shard.
 fn directory_last(mut batch: Batch) -> Batch {
     batch.entries.sort_by_key(|entry| entry.shard.is_directory());
     batch
@@ -73,7 +95,8 @@ fn directory_last(mut batch: Batch) -> Batch {
 
 #[derive(Clone, Copy, Debug)]
 enum Waiting {
-    /// Counts the reads from `since` on, which is in the future during a pause.
+    /// The reader wakes for every new entry. `reads` counts the reads since `since`, which lies in the future
+    /// while hints are temporarily disabled.
     ForEntries {
         since: Instant,
         reads: usize,
@@ -91,12 +114,12 @@ impl Waiting {
         Self::ForEntries { since, reads: 0 }
     }
 
-    fn after(self, batch: &Batch, busy_reads: usize, now: Instant) -> Self {
+    fn after(self, batch: &Batch, busy_read_threshold: usize, now: Instant) -> Self {
         match self {
             Self::ForEntries { since, .. } if now < since => self,
             Self::ForEntries { since, reads } => {
                 let (since, reads) = if now < since + HINT_TIMEOUT { (since, reads + 1) } else { (now, 1) };
-                if reads < busy_reads { Self::ForEntries { since, reads } } else { Self::FOR_HINTS }
+                if reads < busy_read_threshold { Self::ForEntries { since, reads } } else { Self::FOR_HINTS }
             }
             Self::ForHints { .. } if batch.is_by_timer && batch.entries.is_empty() => Self::for_entries(now),
             Self::ForHints { reads, entries } => match (reads + 1, entries + batch.entries.len()) {
@@ -115,7 +138,7 @@ mod tests {
     use super::*;
     use crate::shared::{log_thread::SharedOptions, store::StoredEntry};
 
-    /// How many of 1,000 equal reads are followed by a wait for a hint.
+    /// Simulates 1,000 identical reads and returns how many of them leave the reader waiting for hints.
     fn hinted_waits(mut waiting: Waiting, every_ms: u64, entries: usize, is_by_timer: bool) -> usize {
         let entry = StoredEntry { shard: ShardId(1), index: Index(1), time_ms: 0, payload: Vec::new() };
         let (batch, mut now) = (Batch { entries: vec![entry; entries], is_by_timer }, Instant::now());

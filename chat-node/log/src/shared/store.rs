@@ -1,16 +1,17 @@
-//! The trait that a shared store implements to hold a log. One implementation per kind of store.
+//! The traits that each kind of shared store implements to hold a log.
 //!
-//! A new kind of store needs:
-//! 1. A crate in `chat-node/stores` that implements [`Store`], [`Reader`] and `ChunkStore`; `postgres` is the shortest
-//!    example. `opening.rs` reads URL and certificates, and reloads them.
-//! 2. A test server with the traits of `dev/fixtures/src/store_server.rs`. `store_tests::run_all` runs the
-//!    tests that every store must pass, and `on_every_store!` in `chat-node/tests/server/store.rs` those of
-//!    whole nodes.
-//! 3. `LogConfig` in `chat-node/contract/src/config.rs`, ranges in `chat-node/contract/src/ranges.rs`, and an
-//!    arm each in `chat-node/src/startup/open.rs` and `chat-node/src/startup/node.rs`.
-//! 4. `Store` in `operator/src/api/mode.rs` and `operator/src/validate.rs`, and an example in
-//!    `operator/src/generate/examples.rs`; then `cargo xtask generate`.
-//! 5. A page in the manual, and a row in `docs/formats.md`.
+//! To add a new kind of store:
+//! 1. Add a crate in `chat-node/stores` that implements [`Store`], [`Reader`] and `ChunkStore`. `postgres` is
+//!    the shortest example. `opening.rs` reads and reloads the URL and certificates.
+//! 2. Add a test server that implements the traits in `dev/fixtures/src/store_server.rs`.
+//!    `store_tests::run_all` runs the tests that every store must pass. `on_every_store!` in
+//!    `chat-node/tests/server/store.rs` runs the tests with complete nodes.
+//! 3. Extend `LogConfig` in `chat-node/contract/src/config.rs` and the ranges in
+//!    `chat-node/contract/src/ranges.rs`. Add a match arm to both `chat-node/src/startup/open.rs` and
+//!    `chat-node/src/startup/node.rs`.
+//! 4. Extend `Store` in `operator/src/api/mode.rs` and `operator/src/validate.rs`, and add an example to
+//!    `operator/src/generate/examples.rs`. Then run `cargo xtask generate`.
+//! 5. Add a page to the manual and a row to `docs/formats.md`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,36 +30,36 @@ use crate::{
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
 
-/// Why a store did not do what was requested.
+/// An error returned by a store operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// The store refused; nothing was changed.
+    /// The store rejected the operation and changed nothing.
     #[error("{1}")]
     Refused(Reason, String),
-    /// No answer, or one that leaves the outcome unknown. A retry may help.
+    /// The store did not respond, or the outcome of the operation is unknown. A retry may succeed.
     #[error("{0}")]
     Unavailable(String),
-    /// The store lacks data that this node knows it held, or is not for this node to use: the node
-    /// must end.
+    /// The store has lost data that this node has seen, or this node must not use the store. The node must
+    /// exit.
     #[error("{0}")]
     Fatal(String),
 }
 
-/// An entry as it is in the store.
+/// A log entry as read from the store, with its payload still encoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredEntry {
     pub shard: ShardId,
     pub index: Index,
-    /// Time of the append, by the store's clock.
+    /// Time of the append according to the store's clock, in milliseconds since the Unix epoch.
     pub time_ms: u64,
     pub payload: Vec<u8>,
 }
 
-/// The entries of one read.
+/// The entries returned by one read from the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
     pub entries: Vec<StoredEntry>,
-    /// The reader waited for a hint, and none came.
+    /// Whether the read was triggered by a timeout rather than by a wake-up notification.
     pub is_by_timer: bool,
 }
 
@@ -68,46 +69,51 @@ impl From<Vec<StoredEntry>> for Batch {
     }
 }
 
-/// The range of a shard's entries in the store.
+/// The range of entries that the store holds for a shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Extent {
-    /// Oldest entry that is kept; `last + 1` when none is.
+    /// Index of the oldest retained entry, or `last + 1` if no entries are retained.
     pub first: Index,
     pub last: Index,
-    /// Last entry that the newest snapshot covers.
+    /// Index of the last entry covered by the latest snapshot.
     pub snapshot: Index,
 }
 
-/// The store's answer to a heartbeat.
+/// The store's response to a heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// Whether this node runs the background jobs of the room.
+    /// Whether this node is the leader, which runs the room's background jobs.
     pub leads: bool,
-    /// Incarnations that sent a heartbeat recently, this one included.
+    /// The nodes that sent a heartbeat recently, including this node.
     pub alive: BTreeSet<Incarnation>,
-    /// The store has no space for appends. Snapshots make space, and must be possible all the same.
+    /// Whether the store has no space left for appends. A full store must still accept snapshots, because
+    /// they free space.
     pub is_full: bool,
 }
 
 pub trait Store: Send + Sync + 'static {
     type Reader: Reader;
 
-    /// Whether the store passes hints on. Otherwise none are computed.
+    /// Whether the store can deliver hints, which wake only the nodes that need a new entry. If `false`, no
+    /// hints are computed.
     const HAS_HINTS: bool = false;
 
-    /// The durability of an acknowledged append, as the store is configured now.
+    /// Returns the durability of an acknowledged append under the store's current configuration.
     fn durability(&self) -> Durability;
 
-    /// The data that the store's present settings can lose although it was acknowledged, and the setting that
-    /// would change it, as a part of a sentence; `None` where nothing is left to improve.
+    /// Returns a warning if the store's current settings can lose acknowledged data, or `None` if there is
+    /// nothing to improve.
+    ///
+    /// The warning is a sentence fragment that says what can be lost and which setting to change.
     fn durability_caveat(&self) -> Option<String> {
         None
     }
 
-    /// Allows the stored formats that nodes of this feature level can read.
+    /// Tells the store the room's feature level, so that it may use the storage formats that all nodes at
+    /// this level can read.
     fn set_feature_level(&self, _level: FeatureLevel) {}
 
-    /// The extent of each shard, the directory first.
+    /// Returns the range of stored entries for each shard, in shard order.
     fn extents(&self) -> impl Future<Output = Result<Vec<Extent>, StoreError>> + Send;
 
     /// Appends one entry and returns its index.
@@ -119,7 +125,8 @@ pub trait Store: Send + Sync + 'static {
         self.append_with_hint(shard, payload, Hint::All)
     }
 
-    /// Like [`Self::append`], but of the nodes that wait for hints only these need to wake.
+    /// Like [`Self::append`], but `hint` lists the nodes that need the entry immediately. Other nodes that
+    /// are waiting for a hint need not be woken.
     fn append_with_hint(
         &self,
         shard: ShardId,
@@ -127,63 +134,69 @@ pub trait Store: Send + Sync + 'static {
         hint: Hint,
     ) -> impl Future<Output = Result<Index, StoreError>> + Send;
 
-    /// Reads all shards from behind these entries on (the directory's first).
+    /// Creates a reader for all shards that starts after the given indexes. `after` is indexed by shard ID.
     fn reader(&self, after: Vec<Index>) -> Self::Reader;
 
-    /// Entries of a shard behind `after`, in order: as many as there are, up to about `bytes`, but
-    /// at least one.
+    /// Reads the entries of `shard` that follow the index `after`, in order.
+    ///
+    /// Returns up to about `max_bytes` of entries, but always at least one entry if any exists.
     fn range(
         &self,
         shard: ShardId,
         after: Index,
-        bytes: usize,
+        max_bytes: usize,
     ) -> impl Future<Output = Result<Vec<StoredEntry>, StoreError>> + Send;
 
-    /// Stores a snapshot unless there is a newer one, then removes what it makes obsolete. Both
-    /// happen in one step, so that a late snapshot changes nothing.
+    /// Saves a snapshot and removes the data that it makes obsolete, unless a newer snapshot exists.
+    ///
+    /// The operation is atomic, so a snapshot that arrives late changes nothing.
     fn save(&self, snapshot: NewSnapshot) -> impl Future<Output = Result<Snapshot, SnapshotError>> + Send;
 
-    /// Sends a heartbeat of this node; called about every second.
+    /// Sends a heartbeat for this node, and returns the live nodes and whether this node is the leader.
+    /// Called about once per second.
     fn heartbeat(
         &self,
         incarnation: Incarnation,
     ) -> impl Future<Output = Result<Heartbeat, StoreError>> + Send;
 
-    /// The shard without a recent snapshot that keeps the store from compacting its log, if there
-    /// is one.
+    /// Returns the shard that needs a new snapshot before the store can compact its log, if any.
     fn compaction_blocked_by(&self) -> Option<ShardId> {
         None
     }
 
-    /// Size of the log on this node's disk.
+    /// Returns the size of the log on this node's disk, in bytes. The default is 0, for remote stores.
     fn bytes(&self) -> u64 {
         0
     }
 
-    /// As in [`LogStatus`](crate::log::LogStatus).
+    /// Returns whether the disk is nearly full. Only relevant for stores that accept no writes at all once
+    /// the disk is full.
     fn is_short_of_space(&self) -> bool {
         false
     }
 
-    /// Start time of the running disk operation, by this node's monotonic clock; `None` when none
-    /// is running.
+    /// Returns when the current disk operation started, in milliseconds on this node's monotonic clock.
+    /// Returns `None` if no operation is in progress.
     fn disk_busy_since_ms(&self) -> Option<u64> {
         None
     }
 
-    /// Announces an orderly shutdown, so that the other nodes need not wait for the failure
+    /// Announces that this node is shutting down, so that the other nodes need not wait for the failure
     /// detector.
     fn leave(&self, incarnation: Incarnation) -> impl Future<Output = Result<(), StoreError>> + Send;
 }
 
-/// A stream of everything that is appended.
+/// A stream of the entries that any node appends to any shard.
 pub trait Reader: Send + 'static {
-    /// Waits until there are entries, or until the store cannot be reached.
+    /// Waits for new entries and returns them. Fails if the store cannot be reached.
     fn next(&mut self) -> impl Future<Output = Result<Vec<StoredEntry>, StoreError>> + Send;
 
-    /// Waits for a hint for this node, at most for about `timeout`, and returns the entries of all shards, if any. Does
-    /// not wait if the last read left entries behind. Called only after a heartbeat at [`Hint::SINCE`] has shown other
-    /// nodes.
+    /// Waits up to about `timeout` for a hint (a wake-up notification) addressed to this node, then returns
+    /// the new entries of all shards.
+    ///
+    /// The batch may be empty. Does not wait if the previous read could not return all available entries.
+    /// This method is called only from feature level [`Hint::SINCE`] on, and only after a heartbeat has
+    /// reported other live nodes.
     fn next_hinted(
         &mut self,
         _node: Incarnation,
@@ -193,15 +206,16 @@ pub trait Reader: Send + 'static {
     }
 }
 
-/// The newest snapshot of each shard, with its [`chunks_for_start`](crate::snapshot::chunks_for_start).
+/// The latest snapshot of each shard, together with the chunks that a node needs to start from it (see
+/// [`chunks_for_start`](crate::snapshot::chunks_for_start)).
 #[derive(Clone, Debug, Default)]
 pub struct Snapshots {
     pub of: BTreeMap<ShardId, (Snapshot, Vec<Vec<u8>>)>,
 }
 
 impl Snapshots {
-    /// Whether the store still has every entry behind these snapshots. If not, there are newer ones by
-    /// now.
+    /// Returns whether the store still holds every entry that follows these snapshots. If not, newer
+    /// snapshots have replaced them.
     pub fn lead_to(&self, extents: &[Extent]) -> bool {
         (0..).map(ShardId).zip(extents).all(|(shard, extent)| {
             let covered = self.of.get(&shard).map_or(Index(0), |(snapshot, _)| snapshot.meta.index);

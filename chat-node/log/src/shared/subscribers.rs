@@ -1,5 +1,5 @@
-//! The workers of this node that subscribe to a shared log. They get entries live as they are read,
-//! or from the store when they are behind.
+//! Delivers the entries of a shared log to this node's workers. A worker receives entries as they are read,
+//! or catches up from the store if it has fallen behind.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,7 +14,8 @@ use crate::{
     subscriber::{self, Sender, Subscriber, SubscriberId},
 };
 
-/// A worker processes so much within milliseconds, also on a busy host.
+/// Maximum backlog at which a subscriber still counts as caught up. A worker processes this many bytes within
+/// milliseconds, even on a busy host.
 const SMALL_BACKLOG_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
@@ -29,23 +30,26 @@ struct Subscription {
 }
 
 enum Progress {
-    /// Receives each batch as it is read.
+    /// The subscriber is up to date and receives each batch as it is read.
     Live,
-    /// Has received everything up to these entries, the directory's first; the rest comes from the
-    /// store. Shards that have caught up are live already: a moment in which nothing is missing in any
-    /// shard may never come while others write.
+    /// The subscriber is catching up from the store. `after` holds the index of the last entry it received
+    /// from each shard.
+    ///
+    /// Shards that have caught up are already delivered live. While other nodes keep writing, there may never
+    /// be a moment at which all shards are caught up at once.
     Behind { after: Vec<Index>, reading: Option<Reading> },
 }
 
-/// A shard of which older entries are being read from the store for a subscriber.
+/// An in-progress read of one shard's older entries for a lagging subscriber.
 struct Reading {
     shard: ShardId,
-    /// Entries that were appended meanwhile, without a gap. They follow what is being read.
+    /// Consecutive entries that were appended to the shard during the read. They are delivered after the
+    /// read's result.
     appended: Vec<(ShardId, Arc<Entry>)>,
     bytes: usize,
 }
 
-/// A read from the store for a subscriber that is behind.
+/// A request to read older entries from the store for a lagging subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CatchUpRead {
     pub(super) subscriber: SubscriberId,
@@ -54,13 +58,15 @@ pub struct CatchUpRead {
 }
 
 impl Subscribers {
-    /// Adds a subscriber that starts at these entries. `extents` and `read` limit what is
-    /// available.
+    /// Adds a subscriber that starts at the index given in `from` for each shard, or at the oldest retained
+    /// entry for shards not listed.
+    ///
+    /// Fails if a start index has been compacted or lies beyond the next entry to be read.
     pub(super) fn subscribe(
         &mut self,
         from: &BTreeMap<ShardId, Index>,
         extents: &[Extent],
-        read: impl Fn(ShardId) -> Index,
+        last_read: impl Fn(ShardId) -> Index,
         on_drained: impl Fn() + Send + Sync + 'static,
     ) -> Result<Subscriber, SubscribeError> {
         let mut after: Vec<Index> =
@@ -69,7 +75,7 @@ impl Subscribers {
             let Some(extent) = extents.get(usize::from(shard.0)) else {
                 return Err(SubscribeError::NoSuchShard { shard: *shard });
             };
-            let last = read(*shard);
+            let last = last_read(*shard);
             if *wanted < extent.first {
                 return Err(SubscribeError::Compacted {
                     shard: *shard,
@@ -89,35 +95,39 @@ impl Subscribers {
         Ok(subscriber)
     }
 
-    /// Delivers entries that were just read; `before` is the last entry of each shard before them.
+    /// Delivers a batch of new entries to the subscribers.
+    ///
+    /// A subscriber whose backlog exceeds `max_backlog_bytes` is marked as lagging and later catches up from
+    /// the store. `previous_indexes` holds each shard's last index before this batch.
     pub(super) fn deliver(
         &mut self,
         batch: &CommittedBatch,
         bytes: usize,
-        before: &[Index],
-        most_bytes: usize,
+        previous_indexes: &[Index],
+        max_backlog_bytes: usize,
     ) {
         self.all.retain(|_, subscription| {
             if let Progress::Behind { after, reading } = &mut subscription.progress
-                && subscription.sender.backlog() <= most_bytes
+                && subscription.sender.backlog() <= max_backlog_bytes
             {
-                // The weights of the single entries are not known.
-                let share = |entries: usize| bytes * entries / batch.len();
-                let live = take_live(batch, after, reading.as_mut(), most_bytes, share);
-                let weight = share(live.len());
+                // The sizes of individual entries are unknown, so assume that they are equal.
+                let estimate_bytes = |entries: usize| bytes * entries / batch.len();
+                let live = take_live(batch, after, reading.as_mut(), max_backlog_bytes, estimate_bytes);
+                let weight = estimate_bytes(live.len());
                 if !live.is_empty() {
                     return subscription.sender.send(Delivery::Committed(live.into()), weight).is_ok();
                 }
             }
             if let Progress::Live = subscription.progress {
-                if subscription.sender.backlog() > most_bytes {
+                if subscription.sender.backlog() > max_backlog_bytes {
                     #[cfg(feature = "mutations")]
                     if chat_entry::known_bugs::is_active(
                         chat_entry::known_bugs::Mutation::LaggingMissesEntries,
                     ) {
                         return !subscription.sender.is_closed();
                     }
-                    subscription.progress = Progress::Behind { after: before.to_vec(), reading: None };
+                    subscription.progress =
+                        Progress::Behind { after: previous_indexes.to_vec(), reading: None };
                 } else {
                     return subscription.sender.send(Delivery::Committed(Arc::clone(batch)), bytes).is_ok();
                 }
@@ -126,8 +136,11 @@ impl Subscribers {
         });
     }
 
-    /// Whether a subscriber has yet to process more than a moment's worth of entries, as of the last call of
-    /// [`Self::catch_up_reads`]. `on_drained` is called once those that wait for it are processed.
+    /// Returns whether any subscriber is catching up or has a large backlog, as of the last call to
+    /// [`Self::catch_up_reads`].
+    ///
+    /// For a subscriber with a large backlog, also arranges for `on_drained` to be called once the backlog is
+    /// processed.
     pub(super) fn is_any_behind(&self) -> bool {
         self.all.values().any(|Subscription { sender, progress }| {
             matches!(progress, Progress::Behind { .. })
@@ -135,33 +148,41 @@ impl Subscribers {
         })
     }
 
-    /// The reads that subscribers need to catch up; `read` is the last available entry of each
-    /// shard.
-    pub(super) fn catch_up_reads(&mut self, read: &[Index], most_bytes: usize) -> Vec<CatchUpRead> {
-        let mut wanted = Vec::new();
+    /// Returns the store reads to start for lagging subscribers, and marks subscribers that have caught up as
+    /// live.
+    ///
+    /// `last_read` holds the index of the last available entry of each shard.
+    pub(super) fn catch_up_reads(
+        &mut self,
+        last_read: &[Index],
+        max_backlog_bytes: usize,
+    ) -> Vec<CatchUpRead> {
+        let mut reads = Vec::new();
         for (id, subscription) in &mut self.all {
             let Progress::Behind { after, reading } = &mut subscription.progress else { continue };
             if reading.is_some() {
                 continue;
             }
-            let missing = (0_u16..).zip(after.iter().zip(read)).find(|(_, (after, read))| after < read);
+            let missing = (0_u16..).zip(after.iter().zip(last_read)).find(|(_, (after, read))| after < read);
             let Some((shard, (after, _))) = missing else {
                 subscription.progress = Progress::Live;
                 continue;
             };
-            if subscription.sender.backlog() > most_bytes && subscription.sender.notify_when_drained() {
+            if subscription.sender.backlog() > max_backlog_bytes && subscription.sender.notify_when_drained()
+            {
                 continue;
             }
             let shard = ShardId(shard);
-            wanted.push(CatchUpRead { subscriber: *id, shard, after: *after });
+            reads.push(CatchUpRead { subscriber: *id, shard, after: *after });
             *reading = Some(Reading { shard, appended: Vec::new(), bytes: 0 });
         }
-        wanted
+        reads
     }
 
-    /// Delivers the result of a read; `None` means that it failed and will be repeated.
-    pub(super) fn on_catch_up_read(&mut self, wanted: CatchUpRead, batch: Option<(CommittedBatch, usize)>) {
-        let Some(subscription) = self.all.get_mut(&wanted.subscriber) else { return };
+    /// Delivers the result of a catch-up read to its subscriber. `batch` holds the entries and their size in
+    /// bytes, or is `None` if the read failed and must be retried.
+    pub(super) fn on_catch_up_read(&mut self, request: CatchUpRead, batch: Option<(CommittedBatch, usize)>) {
+        let Some(subscription) = self.all.get_mut(&request.subscriber) else { return };
         let Progress::Behind { after, reading } = &mut subscription.progress else { return };
         let reading = reading.take();
         let (Some((batch, bytes)), Some(reading)) = (batch, reading) else { return };
@@ -171,7 +192,8 @@ impl Subscribers {
         let mut appended = reading.appended;
         appended.retain(|(_, entry)| entry.index > *last_read);
         let mut sent = subscription.sender.send(Delivery::Committed(Arc::clone(&batch)), bytes);
-        // Otherwise there was more to read than fits into one answer.
+        // Deliver the buffered entries only if they directly follow the batch. If there is a gap, one read
+        // could not return all missing entries.
         if let [(_, first), .., (_, last)] | [(_, first @ last)] = &appended[..]
             && first.index.0 == last_read.0 + 1
         {
@@ -179,13 +201,13 @@ impl Subscribers {
             sent = subscription.sender.send(Delivery::Committed(appended.into()), reading.bytes);
         }
         if sent.is_err() {
-            self.all.remove(&wanted.subscriber);
+            self.all.remove(&request.subscriber);
         }
     }
 
     pub(super) fn send_to(&self, subscriber: SubscriberId, delivery: Delivery, bytes: usize) {
         if let Some(subscription) = self.all.get(&subscriber) {
-            // If the subscriber was dropped, its sessions ended with it.
+            // If the subscriber was dropped, its sessions were closed with it.
             let _ = subscription.sender.send(delivery, bytes);
         }
     }
@@ -197,23 +219,25 @@ impl Subscribers {
     }
 }
 
-/// Returns the entries of a batch that a subscriber can receive at once although it is behind in other
-/// shards. Keeps those of the shard that is being read for it.
+/// Returns the entries of `batch` that a lagging subscriber can receive immediately, because it has caught up
+/// in their shards.
+///
+/// Entries of the shard that is currently being read from the store are buffered in `catch_up` instead.
 fn take_live(
     batch: &CommittedBatch,
     after: &mut [Index],
-    mut reading: Option<&mut Reading>,
-    most_bytes: usize,
-    share: impl Fn(usize) -> usize,
+    mut catch_up: Option<&mut Reading>,
+    max_buffered_bytes: usize,
+    estimate_bytes: impl Fn(usize) -> usize,
 ) -> Vec<(ShardId, Arc<Entry>)> {
     let mut live = Vec::new();
     for (shard, entry) in batch.iter() {
         let follows = |last: Index| last.0 + 1 == entry.index.0;
-        if let Some(reading) = reading.as_mut().filter(|reading| reading.shard == *shard) {
-            let is_next = reading.appended.last().is_none_or(|(_, last)| follows(last.index));
-            if is_next && reading.bytes <= most_bytes {
-                reading.appended.push((*shard, Arc::clone(entry)));
-                reading.bytes += share(1);
+        if let Some(catch_up) = catch_up.as_mut().filter(|catch_up| catch_up.shard == *shard) {
+            let is_next = catch_up.appended.last().is_none_or(|(_, last)| follows(last.index));
+            if is_next && catch_up.bytes <= max_buffered_bytes {
+                catch_up.appended.push((*shard, Arc::clone(entry)));
+                catch_up.bytes += estimate_bytes(1);
             }
         } else if follows(after[usize::from(shard.0)]) {
             after[usize::from(shard.0)] = entry.index;

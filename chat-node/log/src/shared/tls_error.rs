@@ -4,14 +4,14 @@ use std::{error::Error, io};
 
 use rustls::{AlertDescription, CertificateError, Error as TlsError};
 
-/// The error of this type among an error and its causes.
+/// Returns the first error of type `T` in the source chain of `error`, starting with `error` itself.
 pub fn find<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a T> {
     let mut next = Some(error);
     while let Some(error) = next {
         if let Some(found) = error.downcast_ref::<T>() {
             return Some(found);
         }
-        // An I/O error hides the error that it contains from `source`.
+        // `io::Error::source` skips the wrapped error, so unwrap it explicitly.
         next = match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
             Some(inner) => Some(inner),
             None => error.source(),
@@ -20,18 +20,20 @@ pub fn find<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<
     None
 }
 
-/// Returns the rest of a sentence that begins with the store. `without_certificates` says how to make the
-/// store accept nodes, which have no certificates.
-pub fn describe(error: &TlsError, without_certificates: &str) -> String {
+/// Describes a TLS error as a sentence fragment whose subject is the store, such as "has an invalid
+/// certificate".
+///
+/// `client_cert_advice` is appended if the store requires client certificates, which chat nodes do not have.
+pub fn describe(error: &TlsError, client_cert_advice: &str) -> String {
     use CertificateError::{BadSignature, NotValidForName, NotValidForNameContext, UnknownIssuer};
     match error {
         TlsError::InvalidCertificate(CertificateError::Other(why)) if why.to_string().contains("CaUsedAsEndEntity") => {
-            "has the certificate of a CA as its own, as a self-signed one usually is. Configure that very certificate \
-             (caFile; caFrom in a ChatRoom)"
+            "uses a CA certificate as its server certificate, which is typical of self-signed certificates. Configure \
+             that same certificate as the CA (caFile; caFrom in a ChatRoom)"
                 .to_owned()
         }
         TlsError::InvalidCertificate(UnknownIssuer | BadSignature) => {
-            "has a certificate of a CA that is not trusted here. Configure the certificate of that CA (caFile; caFrom \
+            "has a certificate signed by a CA that is not trusted here. Configure the certificate of that CA (caFile; caFrom \
              in a ChatRoom)"
                 .to_owned()
         }
@@ -40,7 +42,7 @@ pub fn describe(error: &TlsError, without_certificates: &str) -> String {
         }
         TlsError::InvalidCertificate(why) => format!("has an invalid certificate: {why}"),
         TlsError::AlertReceived(AlertDescription::CertificateRequired | AlertDescription::BadCertificate) => {
-            format!("requires client certificates, but nodes have none. {without_certificates}")
+            format!("requires client certificates, but nodes have none. {client_cert_advice}")
         }
         other => format!("failed the TLS handshake: {other}"),
     }

@@ -1,4 +1,4 @@
-//! The pipeline with a store that answers, refuses, or does not answer.
+//! Tests of the append pipeline with a store that commits, rejects or does not respond.
 
 use chat_entry::{
     command::{Command, CommonCommand, DirectoryCommand},
@@ -36,8 +36,8 @@ fn next_append(pipeline: &mut AppendPipeline) -> Option<Append> {
     append
 }
 
-/// The proposals of an append: sequence and `directory_position`, by which the tests identify a
-/// request.
+/// Returns the sequence number and `directory_position` of each proposal in an append. The tests use
+/// `directory_position` to identify a request.
 fn content(append: &Append) -> Vec<(u64, u64)> {
     let entry = Entry::decode_proposals(Index(1), 0, &append.payload).expect("readable");
     entry
@@ -70,7 +70,7 @@ fn an_append_in_doubt_is_resent_unchanged_and_first() {
     enqueue(&mut pipeline, 2);
     pipeline.on_append_outcome(SHARD, first.number, AppendOutcome::Unknown { at: Duration::ZERO });
     assert_eq!(next_append(&mut pipeline), Some(first.clone()));
-    // A refusal says nothing about the outcome of the first attempt.
+    // Rejection of the retry says nothing about the outcome of the first attempt.
     assert!(
         pipeline.on_append_outcome(SHARD, first.number, AppendOutcome::Refused(Reason::StoreFull)).is_empty()
     );
@@ -88,7 +88,7 @@ fn an_append_in_doubt_is_committed_when_read_back() {
     let entry = pipeline.read(SHARD, Index(1), 7, &first.payload).expect("readable").expect("new");
     assert_eq!((entry.time_ms, entry.proposals[0].producer.sequence), (7, 1));
     assert!(pipeline.is_idle());
-    // The late answer finds no append in flight.
+    // The late response is ignored, because the append is no longer in flight.
     assert!(pipeline.on_append_outcome(SHARD, first.number, AppendOutcome::Committed(Index(1))).is_empty());
     assert_eq!(pipeline.read(SHARD, Index(1), 7, &first.payload), Ok(None), "read before");
 }
@@ -126,9 +126,9 @@ fn a_refused_append_returns_its_requests_and_sequences() {
     enqueue(&mut pipeline, 1);
     let first = next_append(&mut pipeline).expect("one waits");
     let refused = pipeline.on_append_outcome(SHARD, first.number, AppendOutcome::Refused(Reason::StoreFull));
-    let places: Vec<_> =
+    let positions: Vec<_> =
         refused.iter().map(|(pending, reason)| (pending.request.directory_position.0, *reason)).collect();
-    assert_eq!(places, [(1, Reason::StoreFull)]);
+    assert_eq!(positions, [(1, Reason::StoreFull)]);
     enqueue(&mut pipeline, 2);
     assert_eq!(content(&next_append(&mut pipeline).expect("one waits")), [(1, 2)], "no gap in the stream");
 }
@@ -180,7 +180,7 @@ fn a_lost_committed_append_is_an_error() {
     pipeline.on_append_outcome(SHARD, first.number, AppendOutcome::Committed(Index(1)));
     enqueue(&mut pipeline, 2);
     let second = next_append(&mut pipeline).expect("one waits");
-    // At the index of the first append is the next one of the stream.
+    // The store returns the second append at the index of the first.
     let found = pipeline.read(SHARD, Index(1), 0, &second.payload);
     assert_eq!(found, Err(ReadError::Lost { shard: SHARD, index: Index(1) }));
 }

@@ -46,17 +46,17 @@ fn a_node_registers_after_its_workers_caught_up() {
     assert_eq!(log.next_appends(NOW).len(), 1);
 }
 
-/// On a busy host, a worker may need many seconds for what it has received. The node cannot send heartbeats before it
-/// has processed its registration behind that, and the others would declare it dead.
+/// On a busy host, a worker may need many seconds to process its backlog. The node cannot send heartbeats
+/// until the worker reaches the node's registration, so the other nodes would declare it dead.
 #[test]
 fn a_node_registers_after_its_workers_processed_what_they_received() {
     let last = 20_000;
     let extent = Extent { first: Index(1), last: Index(last), snapshot: Index(0) };
     let mut log = SharedLog::new(vec![extent], SharedOptions::default());
-    let was_told = Arc::new(std::sync::atomic::AtomicBool::new(false));
+    let was_notified = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let on_drained = {
-        let was_told = Arc::clone(&was_told);
-        move || was_told.store(true, std::sync::atomic::Ordering::Relaxed)
+        let was_notified = Arc::clone(&was_notified);
+        move || was_notified.store(true, std::sync::atomic::Ordering::Relaxed)
     };
     let mut subscriber = log.subscribe(&BTreeMap::new(), on_drained).expect("from the oldest on");
     log.enqueue(subscriber.id(), SHARD, vec![register()], Hint::All);
@@ -65,11 +65,12 @@ fn a_node_registers_after_its_workers_processed_what_they_received() {
     assert!(log.catch_up_reads().is_empty());
     assert!(log.next_appends(NOW).is_empty(), "they wait for the worker");
     while subscriber.try_next().is_some() {}
-    assert!(was_told.load(std::sync::atomic::Ordering::Relaxed), "the log hears of it");
+    assert!(was_notified.load(std::sync::atomic::Ordering::Relaxed), "the log hears of it");
     assert_eq!(log.next_appends(NOW).len(), 1);
 }
 
-/// A node that starts registers only then, so it would never serve.
+/// A starting node registers only after its workers have caught up. If concurrent writes prevented that, the
+/// node would never serve clients.
 #[test]
 fn workers_catch_up_while_other_nodes_write() {
     let extent = Extent { first: Index(1), last: Index(1), snapshot: Index(0) };
@@ -100,11 +101,11 @@ fn the_log_is_read_only_while_the_store_is_unreachable() {
     log.set_incarnation(Incarnation(1));
     let mut subscriber = log.subscribe(&BTreeMap::new(), || {}).expect("from the oldest on");
     log.catch_up_reads();
-    let silent = || Err(StoreError::Unavailable("silence".to_owned()));
+    let unavailable = || Err(StoreError::Unavailable("silence".to_owned()));
     let later = SharedOptions::default().unreachable_timeout;
-    log.read(silent(), NOW).expect("it may come back");
+    log.read(unavailable(), NOW).expect("it may come back");
     assert!(subscriber.is_empty(), "not at once");
-    log.read(silent(), later).expect("it may come back");
+    log.read(unavailable(), later).expect("it may come back");
     let received = subscriber.try_next();
     assert!(matches!(received, Some(Delivery::ReadOnly(Some(Reason::StoreUnreachable)))), "{received:?}");
     log.on_heartbeat(Ok(Heartbeat::default()), later).expect("it is back");
@@ -124,8 +125,8 @@ fn a_read_only_shard_does_not_block_others() {
     };
     log.enqueue(subscriber.id(), OTHER, vec![message(1)], Hint::All);
     let number = log.next_appends(NOW)[0].number;
-    let silent = Err(StoreError::Unavailable("no majority".to_owned()));
-    log.on_append_outcome(OTHER, number, &silent, NOW).expect("it may come back");
+    let unavailable = Err(StoreError::Unavailable("no majority".to_owned()));
+    log.on_append_outcome(OTHER, number, &unavailable, NOW).expect("it may come back");
     log.enqueue(subscriber.id(), SHARD, vec![message(2)], Hint::All);
     assert_eq!(log.next_appends(NOW).len(), 1, "the other shard does not wait");
     log.enqueue(subscriber.id(), OTHER, vec![message(3)], Hint::All);
@@ -134,7 +135,7 @@ fn a_read_only_shard_does_not_block_others() {
     assert_eq!(log.next_appends(later).len(), 1);
     // The node's heartbeats succeed all the time.
     log.on_heartbeat(Ok(Heartbeat::default()), later).expect("not fatal");
-    log.on_append_outcome(OTHER, number, &silent, later).expect("it may come back");
+    log.on_append_outcome(OTHER, number, &unavailable, later).expect("it may come back");
     let received: Vec<_> = std::iter::from_fn(|| subscriber.try_next()).collect();
     let [Delivery::Refused { request: refused, reason, .. }, Delivery::InDoubt { request: doubtful, .. }] =
         &received[..]

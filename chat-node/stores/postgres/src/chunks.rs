@@ -1,4 +1,5 @@
-//! Single chunks of history. The server reads only the part of a value that is asked for, since it does not compress them.
+//! Reads and writes individual chunks of chat history. Chunks are stored without PostgreSQL's compression, so
+//! the server reads only the requested byte range.
 
 use std::ops::Range;
 

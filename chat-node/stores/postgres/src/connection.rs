@@ -1,4 +1,4 @@
-//! A connection to the server, and the check whether the server can hold a log.
+//! A single connection to the PostgreSQL server, including the check that the server can hold a log.
 
 use std::{
     collections::HashMap,
@@ -25,12 +25,14 @@ use crate::{
     promise::{Promise, SETTINGS, Settings},
 };
 
-/// The oldest version that is accepted.
+/// The oldest supported PostgreSQL version (13), in the format of `server_version_num`.
 const OLDEST: i32 = 130_000;
 
-/// Settings of a direct connection. The statements were written for the indexes, whatever the statistics
-/// say while the tables are young, and are planned once. Writers of a shard wait for each other, which stricter levels
-/// of isolation answer with an error.
+/// Session settings applied to direct (non-pooled) connections.
+///
+/// Statements are planned once and always use indexes, whatever the statistics of a new table suggest. The
+/// isolation level is `read committed`, because stricter levels fail when writers to a shard wait for each
+/// other.
 const SETTINGS_OF_CONNECTION: &str = "SET plan_cache_mode = force_generic_plan; SET enable_seqscan = off; \
      SET jit = off; SET default_transaction_isolation = 'read committed'; \
      SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 2";
@@ -40,22 +42,23 @@ pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 pub(crate) struct Connection {
     client: Client,
     answer_within: Duration,
-    /// Statements by their text, if the connection is direct.
+    /// Cache of prepared statements, keyed by their SQL text. Unused if the connection goes through a pooler.
     prepared: Mutex<HashMap<String, Statement>>,
-    /// Whether a pooler may send each statement to another connection of the server.
+    /// Whether the connection goes through a pooler, which may send each statement to a different server
+    /// connection.
     pub(crate) is_pooled: bool,
     pub(crate) promise: Promise,
-    /// When the last notification came.
+    /// When the last `NOTIFY` message arrived on this connection, or `None` if none has.
     notified_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Connection {
-    /// Connects to the first address that leads to a server that can write. `news` gets its
-    /// notifications.
+    /// Connects to the first of the endpoint's addresses that is a writable PostgreSQL server. Notifications
+    /// on the connection wake the reader through `reader_waker`.
     pub(crate) async fn open(
         endpoint: &Endpoint,
         options: &Options,
-        news: &Arc<News>,
+        reader_waker: &Arc<News>,
     ) -> Result<Self, OpenError> {
         let mut last_error = None;
         for (host, port) in addresses(&endpoint.config) {
@@ -68,7 +71,7 @@ impl Connection {
                     continue;
                 }
                 Err(_) => {
-                    last_error = Some(unreachable(&address, "its name is not resolved in time"));
+                    last_error = Some(unreachable(&address, "the DNS lookup timed out"));
                     continue;
                 }
             };
@@ -82,17 +85,18 @@ impl Connection {
                         continue;
                     }
                     Err(_) => {
-                        last_error = Some(unreachable(&address, "no answer in time"));
+                        last_error = Some(unreachable(&address, "the connection attempt timed out"));
                         continue;
                     }
                 };
-                match Self::on(stream, host, &address, endpoint, options, news).await {
+                match Self::on(stream, host, &address, endpoint, options, reader_waker).await {
                     Ok(connection) => return Ok(connection),
                     Err(error) => last_error = Some(error),
                 }
             }
         }
-        Err(last_error.unwrap_or_else(|| unreachable(&endpoint.address, "its name has no address")))
+        Err(last_error
+            .unwrap_or_else(|| unreachable(&endpoint.address, "its host name resolves to no address")))
     }
 
     async fn on(
@@ -101,25 +105,33 @@ impl Connection {
         address: &str,
         endpoint: &Endpoint,
         options: &Options,
-        news: &Arc<News>,
+        reader_waker: &Arc<News>,
     ) -> Result<Self, OpenError> {
         let port = stream.local_addr().map_or(0, |address| address.port());
         let failed = |failure: Failure| OpenError::from(classify(&failure, address));
-        // Every statement is one small packet.
+        // Disable Nagle's algorithm, because every statement is a single small packet.
         stream.set_nodelay(true).map_err(|error| unreachable(address, &error.to_string()))?;
         let notified_at = Arc::new(Mutex::new(None));
         let client = timeout(options.answer_within, async {
-            start(&endpoint.config, endpoint.tls.clone(), host, stream, Arc::clone(news), &notified_at).await
+            start(
+                &endpoint.config,
+                endpoint.tls.clone(),
+                host,
+                stream,
+                Arc::clone(reader_waker),
+                &notified_at,
+            )
+            .await
         });
         let client = match client.await {
             Ok(client) => client.map_err(|error| failed(error.into()))?,
-            Err(_) => return Err(unreachable(address, "it does not answer like a database")),
+            Err(_) => return Err(unreachable(address, "it does not respond like a PostgreSQL server")),
         };
         let mut connection = Self {
             client,
             answer_within: options.answer_within,
             prepared: Mutex::default(),
-            // Nothing may be prepared before that is known.
+            // Assume a pooler until that is checked, so that no statement is prepared.
             is_pooled: true,
             promise: Settings::default().promise(),
             notified_at,
@@ -129,7 +141,9 @@ impl Connection {
              coalesce(inet_client_port(), 0)::int4, {SETTINGS}"
         );
         let rows = connection.query(&check, &[]).await.map_err(failed)?;
-        let row = rows.first().ok_or_else(|| unreachable(address, "it does not answer like a database"))?;
+        let row = rows
+            .first()
+            .ok_or_else(|| unreachable(address, "it does not respond like a PostgreSQL server"))?;
         let (number, version): (i32, &str) = (row.get(0), row.get(1));
         if number < OLDEST || !version.starts_with("PostgreSQL") {
             return Err(OpenError::Unusable(format!(
@@ -139,11 +153,11 @@ impl Connection {
         }
         if row.get(2) {
             return Err(OpenError::Unavailable(format!(
-                "the database at {address} is a standby, which only reads. Write an address into the URL that leads to \
-                 the primary, or those of all servers, separated by commas"
+                "the database at {address} is a standby, which only reads. Put the primary's address in the URL, or list \
+                 the addresses of all servers, separated by commas"
             )));
         }
-        // A server that sees another port than the one of this connection talks to somebody in between.
+        // If the server sees a different client port than ours, there is a pooler or proxy in between.
         let is_direct = row.get::<_, i32>(3) == i32::from(port);
         connection.is_pooled = endpoint.is_pooled.unwrap_or(!is_direct);
         if !connection.is_pooled {
@@ -153,18 +167,19 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Runs one statement.
+    /// Executes a single statement and returns its rows. Fails if the statement timeout expires.
     pub(crate) async fn query(&self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Vec<Row>, Failure> {
-        let answer = async {
+        let response = async {
             if self.is_pooled {
-                // A pooler may send the next statement elsewhere, where this one is not prepared.
+                // Do not prepare the statement: a pooler may send the next one to a different server
+                // connection.
                 return self.client.query_typed(sql, parameters).await;
             }
             let statement = self.prepare(sql, parameters).await?;
             let values: Vec<_> = parameters.iter().map(|(value, _)| *value).collect();
             self.client.query(&statement, &values).await
         };
-        match timeout(self.answer_within, answer).await {
+        match timeout(self.answer_within, response).await {
             Ok(rows) => Ok(rows?),
             Err(_) => Err(Failure::Timeout),
         }
@@ -185,10 +200,11 @@ impl Connection {
         Ok(statement)
     }
 
-    /// Runs several statements as one transaction, which the server completes even if this node ends.
+    /// Executes several statements as one transaction. The server completes the transaction even if this node
+    /// exits.
     pub(crate) async fn run(&self, sql: &str) -> Result<Vec<SimpleQueryMessage>, Failure> {
         match timeout(self.answer_within, self.client.simple_query(sql)).await {
-            Ok(answer) => Ok(answer?),
+            Ok(messages) => Ok(messages?),
             Err(_) => Err(Failure::Timeout),
         }
     }
@@ -197,10 +213,10 @@ impl Connection {
         self.client.is_closed()
     }
 
-    /// Whether a notification came within this time.
-    pub(crate) fn was_notified_within(&self, within: Duration) -> bool {
+    /// Returns whether a `NOTIFY` message arrived within the last `period`.
+    pub(crate) fn was_notified_within(&self, period: Duration) -> bool {
         let notified_at = self.notified_at.lock().expect("no thread panics while it holds the time");
-        notified_at.is_some_and(|at| at.elapsed() < within)
+        notified_at.is_some_and(|at| at.elapsed() < period)
     }
 }
 
@@ -208,13 +224,13 @@ fn unreachable(address: &str, why: &str) -> OpenError {
     OpenError::Unavailable(format!("the database at {address} cannot be reached: {why}"))
 }
 
-/// Signs in, and starts the task that moves data between the connection and its client.
+/// Authenticates over `stream`, and spawns the task that drives the connection and handles its notifications.
 async fn start(
     config: &Config,
     mut tls: tokio_postgres_rustls::MakeRustlsConnect,
     host: &str,
     stream: TcpStream,
-    news: Arc<News>,
+    reader_waker: Arc<News>,
     notified_at: &Arc<Mutex<Option<Instant>>>,
 ) -> Result<Client, tokio_postgres::Error> {
     let tls = MakeTlsConnect::<TcpStream>::make_tls_connect(&mut tls, host)
@@ -222,12 +238,13 @@ async fn start(
     let (client, mut connection) = config.connect_raw(stream, tls).await?;
     let notified_at = Arc::clone(notified_at);
     tokio::spawn(async move {
-        // Ends when the client is dropped, or with an error that the client's next statement reports.
+        // The loop stops when the client is dropped, or on an error, which the client's next statement
+        // reports.
         while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
             if let AsyncMessage::Notification(notification) = message {
                 *notified_at.lock().expect("no thread panics while it holds the time") = Some(Instant::now());
-                if notification.payload() != news.node {
-                    news.wake.notify_one();
+                if notification.payload() != reader_waker.node {
+                    reader_waker.wake.notify_one();
                 }
             }
         }

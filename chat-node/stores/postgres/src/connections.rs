@@ -1,4 +1,4 @@
-//! The connections of a node to its database, and what they share.
+//! A node's database connections and the state that they share.
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -26,35 +26,43 @@ use crate::{
     schema::Schema,
 };
 
-/// Connections for appends. A connection runs one statement at a time, and an append takes as long as
-/// a flush.
+/// Number of connections used for appends. A connection runs one statement at a time, and each append blocks
+/// it until the commit is flushed.
 const APPENDING: usize = 2;
-/// The same with the one for everything else, and the reader's.
+/// Total number of connections per node: the append connections, one general-purpose connection and one for
+/// the reader.
 pub(crate) const PER_NODE: usize = APPENDING + 2;
 
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The URL is `postgresql://user:password@host:5432/database`.
+    /// The files that contain the database URL and CA certificates. The URL has the form
+    /// `postgresql://user:password@host:5432/database`.
     pub files: CredentialFiles,
-    /// Separates the rooms in one database.
+    /// The room's identifier, which distinguishes rooms that share a database.
     pub room: String,
     pub shards: u16,
     pub connect_within: Duration,
-    /// Timeout of a statement. Its outcome is unknown afterwards.
+    /// Timeout for a single statement. After a timeout, the statement may or may not have taken effect.
     pub answer_within: Duration,
 }
 
 impl Options {
     pub fn new(files: CredentialFiles, room: String, shards: u16) -> Self {
-        let (connect_within, answer_within) = (Duration::from_secs(2), Duration::from_secs(3));
-        Self { files, room, shards, connect_within, answer_within }
+        Self {
+            files,
+            room,
+            shards,
+            connect_within: Duration::from_secs(2),
+            answer_within: Duration::from_secs(3),
+        }
     }
 }
 
-/// Wakes the reader when there may be new entries.
+/// Wakes the reader task when new entries may be available.
 pub(crate) struct News {
     pub(crate) wake: Notify,
-    /// Identifies the notifications of this node, whose reader is woken earlier.
+    /// A random ID that this node sends as the payload of its `NOTIFY` messages. The node ignores
+    /// notifications with its own ID, because it has already woken its reader directly.
     pub(crate) node: String,
 }
 
@@ -64,7 +72,7 @@ impl News {
     }
 }
 
-/// The state that all connections of this node share.
+/// This node's database connections and their shared state.
 pub struct Connections {
     pub(crate) options: Options,
     pub(crate) schema: Schema,
@@ -77,12 +85,14 @@ pub struct Connections {
 
 #[derive(Default)]
 struct State {
-    /// The connections in use with their epochs; the first is for everything but appends.
+    /// The open connections, each with the configuration epoch in which it was opened. Slot 0 is the
+    /// general-purpose connection, and the other slots are for appends.
     open: [Option<(Arc<Connection>, u64)>; 1 + APPENDING],
-    /// The lineage of each shard, the directory's first, as far as this node knows it.
+    /// The known lineage of each shard, indexed by shard ID. A lineage changes when entries may have been
+    /// lost. Empty while the log is being verified.
     lineages: Vec<i64>,
     promise: Option<Promise>,
-    /// Hosts and ports, for messages.
+    /// The database's hosts and ports, for use in log and error messages.
     address: String,
 }
 
@@ -90,8 +100,10 @@ impl Connections {
     pub fn new(options: Options) -> Self {
         let endpoint = opening::Endpoint::new(options.files.clone(), parse);
         let schema = Schema::new(&options.room);
-        let (news, state) = (Arc::new(News::new()), Mutex::default());
-        let (sweep, announcements) = Default::default();
+        let news = Arc::new(News::new());
+        let state = Mutex::default();
+        let sweep = Sweep::default();
+        let announcements = Announcements::default();
         Self { options, schema, news, sweep, endpoint, state, announcements }
     }
 
@@ -115,7 +127,8 @@ impl Connections {
         (0..=self.options.shards).map(ShardId)
     }
 
-    /// Opens a connection of its own, with its epoch.
+    /// Opens a new dedicated connection. Also returns the configuration epoch, which `is_current` uses to
+    /// detect outdated connections.
     pub(crate) async fn connect(&self) -> Result<(Connection, u64), OpenError> {
         let (endpoint, epoch) = self.endpoint.read()?;
         self.state().address.clone_from(&endpoint.address);
@@ -124,18 +137,19 @@ impl Connections {
         Ok((connection, epoch))
     }
 
-    /// The connection for everything but appends.
+    /// Returns the general-purpose connection, which is used for everything except appends and the reader.
+    /// Reconnects if necessary.
     pub(crate) async fn main(&self) -> Result<Arc<Connection>, OpenError> {
         self.shared(0).await
     }
 
-    /// The connection for the appends of a shard.
+    /// Returns the connection used for appends to `shard`. Reconnects if necessary.
     pub(crate) async fn appending(&self, shard: ShardId) -> Result<Arc<Connection>, OpenError> {
         self.shared(1 + usize::from(shard.0) % APPENDING).await
     }
 
-    async fn shared(&self, number: usize) -> Result<Arc<Connection>, OpenError> {
-        if let Some((connection, epoch)) = &self.state().open[number]
+    async fn shared(&self, slot: usize) -> Result<Arc<Connection>, OpenError> {
+        if let Some((connection, epoch)) = &self.state().open[slot]
             && !connection.is_closed()
             && self.is_current(*epoch)
         {
@@ -143,16 +157,18 @@ impl Connections {
         }
         let (connection, epoch) = self.connect().await?;
         let connection = Arc::new(connection);
-        self.state().open[number] = Some((Arc::clone(&connection), epoch));
+        self.state().open[slot] = Some((Arc::clone(&connection), epoch));
         Ok(connection)
     }
 
-    /// Classifies a failure. After one that is not an answer, or comes from a server that no longer
-    /// writes, all connections are replaced: they may lead to a server that is gone.
+    /// Converts a query failure into a [`StoreError`].
+    ///
+    /// Also drops all connections if the server did not respond or has become read-only, because they may
+    /// lead to a server that is gone.
     pub(crate) fn handle(&self, failure: &Failure) -> StoreError {
         let error = classify(failure, &self.address());
-        let is_refused = matches!(error, StoreError::Refused(Reason::StoreReadOnly, _));
-        if is_refused || !failure.is_answer() {
+        let is_read_only = matches!(error, StoreError::Refused(Reason::StoreReadOnly, _));
+        if is_read_only || !failure.is_answer() {
             self.drop_all();
         }
         error
@@ -162,21 +178,23 @@ impl Connections {
         self.state().open = Default::default();
     }
 
-    /// `None` while the history is being compared.
+    /// Returns the shard's lineage, which changes when entries may have been lost. Returns `None` while the
+    /// log is being verified after a reconnect.
     pub(crate) fn lineage(&self, shard: ShardId) -> Option<i64> {
         self.state().lineages.get(usize::from(shard.0)).copied()
     }
 
     pub(crate) fn set_lineages(&self, lineages: Vec<i64>) {
         self.state().lineages = lineages;
-        // This node or the database has just started, and the last sweep may be incomplete.
+        // This node or the database has just started, so the last cleanup of obsolete files may be
+        // incomplete.
         self.sweep.request();
     }
 
-    /// Requires that the history is compared before the next append, since the database may hold
-    /// another one.
+    /// Blocks appends until the reader has reconnected and verified the log. Called when the database may
+    /// have lost entries.
     pub(crate) fn require_verification(&self) {
-        // Without lineages, that is under way.
+        // If there are no lineages, verification is already in progress.
         if std::mem::take(&mut self.state().lineages).is_empty() {
             return;
         }
@@ -184,12 +202,13 @@ impl Connections {
         self.news.wake.notify_one();
     }
 
-    /// Whether a connection of this epoch still matches the files and the history.
+    /// Returns whether a connection opened in `epoch` is still up to date. Connections become outdated when
+    /// the credentials change or the log must be verified.
     pub(crate) fn is_current(&self, epoch: u64) -> bool {
         self.endpoint.is_current(epoch)
     }
 
-    /// Reads the files again, and reconnects if they changed.
+    /// Rereads the credential files, and drops all connections if the files changed.
     pub(crate) fn reload(&self) {
         if self.endpoint.reload() {
             self.drop_all();

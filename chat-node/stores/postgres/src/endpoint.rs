@@ -1,4 +1,4 @@
-//! Derives how to connect from the URL of a database and its CA certificate.
+//! Parses a database URL and CA certificate into connection settings.
 
 use std::{fmt::Write as _, path::Path, str::FromStr};
 
@@ -11,18 +11,19 @@ use tokio_postgres::{
 
 use crate::tls;
 
-/// The server to connect to, and how.
+/// The address, credentials and TLS settings for connecting to the database.
 #[derive(Clone)]
 pub(crate) struct Endpoint {
     pub(crate) config: Config,
     pub(crate) tls: tokio_postgres_rustls::MakeRustlsConnect,
-    /// Hosts and ports, for messages.
+    /// The database's hosts and ports, for use in log and error messages.
     pub(crate) address: String,
-    /// Whether a pooler is between the nodes and the server, if the URL says so.
+    /// Whether connections go through a pooler, as set by the URL's `pgbouncer` parameter. `None` means that
+    /// it is detected automatically.
     pub(crate) is_pooled: Option<bool>,
 }
 
-/// Parameters of the URL that are passed on.
+/// URL parameters that are forwarded to `tokio_postgres` unchanged.
 const PASSED_ON: [&str; 12] = [
     "application_name",
     "channel_binding",
@@ -38,22 +39,23 @@ const PASSED_ON: [&str; 12] = [
     "user",
 ];
 
-/// Parameters that other programs need and that change nothing here.
+/// URL parameters that are accepted for compatibility with other clients, but ignored.
 const WITHOUT_EFFECT: [&str; 3] = ["gssencmode", "krbsrvname", "target_session_attrs"];
 
 pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Result<Endpoint, OpenError> {
     let url = &credentials.url;
     let invalid = || invalid_url(files);
-    // Other libraries put the name of a driver before or after the scheme.
+    // Other libraries put a driver name before or after the scheme.
     let url = url.strip_prefix("jdbc:").unwrap_or(url);
     let (scheme, rest) = url.split_once("://").ok_or_else(invalid)?;
     if !matches!(scheme.split('+').next(), Some("postgres" | "postgresql")) {
         return Err(invalid());
     }
     let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
-    // Behind a `?` in a password, the rest of it looks like parameters, which messages must not repeat then.
+    // If the password contains an unescaped `?`, the rest of it looks like parameters, which error messages
+    // must not reveal.
     let may_be_password = query.contains('@');
-    let mut passed_on = String::new();
+    let mut forwarded = String::new();
     let mut ssl_mode = None;
     let mut is_pooled = None;
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
@@ -64,21 +66,21 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
             name if PASSED_ON.contains(&name) => {
                 let mut pair = form_urlencoded::Serializer::new(String::new());
                 let pair = pair.append_pair(name, &value).finish().replace('+', "%20");
-                let _ = write!(passed_on, "{}{pair}", if passed_on.is_empty() { '?' } else { '&' });
+                let _ = write!(forwarded, "{}{pair}", if forwarded.is_empty() { '?' } else { '&' });
             }
             name if WITHOUT_EFFECT.contains(&name) => {}
             "sslrootcert" => {
                 return Err(OpenError::Unusable(format!(
-                    "the URL in {} has the parameter sslrootcert, a file that nodes do not have. Remove it, and configure \
-                     the certificate of the database's CA (caFile; caFrom in a ChatRoom)",
+                    "the URL in {} has the parameter sslrootcert, which refers to a file that chat nodes do not have. \
+                     Remove it, and configure the certificate of the database's CA (caFile; caFrom in a ChatRoom)",
                     files.url.display()
                 )));
             }
             _ if may_be_password => return Err(invalid()),
             name => {
                 return Err(OpenError::Unusable(format!(
-                    "the URL in {} has the parameter {name}, which is unknown here. Remove it; known are sslmode, \
-                     pgbouncer, {}",
+                    "the URL in {} has the unsupported parameter {name}. Remove it. The supported parameters are \
+                     sslmode, pgbouncer, {}",
                     files.url.display(),
                     PASSED_ON.join(", ")
                 )));
@@ -86,23 +88,20 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
         }
     }
     let mut config =
-        Config::from_str(&format!("postgresql://{address}{passed_on}")).map_err(|_| invalid())?;
-    // Behind an `@` in a password, the rest of it looks like a host.
-    if config
-        .get_hosts()
-        .iter()
-        .any(|host| !matches!(host, Host::Tcp(name) if !name.is_empty() && !name.contains('@')))
-        || config.get_hosts().is_empty()
-        || config.get_user().is_none()
-    {
+        Config::from_str(&format!("postgresql://{address}{forwarded}")).map_err(|_| invalid())?;
+    // If the password contains an unescaped `@`, the rest of it looks like a host.
+    let is_valid_host =
+        |host: &Host| matches!(host, Host::Tcp(name) if !name.is_empty() && !name.contains('@'));
+    let has_valid_hosts = config.get_hosts().iter().all(is_valid_host) && !config.get_hosts().is_empty();
+    if !has_valid_hosts || config.get_user().is_none() {
         return Err(invalid());
     }
     let verification = verification(&mut config, ssl_mode.as_deref(), credentials.ca.is_some(), files)?;
     let tls = tls::connector(verification, credentials.ca.as_deref()).ok_or_else(|| {
         let file = files.ca.as_deref().unwrap_or(Path::new("")).display();
         OpenError::Unusable(format!(
-            "{file} does not hold a certificate (PEM) to verify the database with. Put the certificate of the CA \
-             there that signed the database's certificate"
+            "{file} does not hold a certificate (PEM) to verify the database with. It must contain the certificate of \
+             the CA that signed the database's certificate"
         ))
     })?;
     if config.get_application_name().is_none() {
@@ -113,7 +112,8 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
     Ok(Endpoint { config, tls, address, is_pooled })
 }
 
-/// The address that messages show for a URL, and its password. For the fuzz targets.
+/// Parses the URL, and returns the address shown in messages together with the password. Used by the fuzz
+/// targets.
 #[cfg(debug_assertions)]
 pub fn address_and_password(
     credentials: &Credentials,
@@ -124,7 +124,7 @@ pub fn address_and_password(
     Ok((endpoint.address, password))
 }
 
-/// The hosts with their ports.
+/// Returns the configured TCP hosts, each with its port.
 pub(crate) fn addresses(config: &Config) -> impl Iterator<Item = (&str, u16)> {
     let ports = config.get_ports();
     config.get_hosts().iter().enumerate().filter_map(|(n, host)| {
@@ -136,7 +136,10 @@ pub(crate) fn addresses(config: &Config) -> impl Iterator<Item = (&str, u16)> {
     })
 }
 
-/// As in libpq, except that a configured CA certificate is always used.
+/// Sets the SSL mode of `config` from the URL's `sslmode`, and returns how to verify the server's
+/// certificate.
+///
+/// This follows libpq, except that a configured CA certificate is always used.
 fn verification(
     config: &mut Config,
     ssl_mode: Option<&str>,

@@ -1,4 +1,4 @@
-//! Translates errors of the server and the connection into errors of the log.
+//! Converts server and connection errors into [`StoreError`]s.
 
 use std::{error::Error, io};
 
@@ -9,21 +9,21 @@ use chat_log::{
 use rustls::CertificateError;
 use tokio_postgres::error::{DbError, SqlState};
 
-/// Why a statement has no result.
+/// The reason why a statement failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// No answer in time. The statement may still take effect.
+    /// The server did not respond in time. The statement may still take effect.
     Timeout,
     Postgres(tokio_postgres::Error),
 }
 
 impl Failure {
-    /// Whether the server has answered.
+    /// Returns whether the server reported this error, as opposed to a timeout or connection failure.
     pub(crate) fn is_answer(&self) -> bool {
         matches!(self, Self::Postgres(error) if error.as_db_error().is_some())
     }
 
-    /// Whether the server refused a row because another one has its key.
+    /// Returns whether the server rejected a row because of a duplicate key.
     pub(crate) fn is_duplicate(&self) -> bool {
         matches!(self, Self::Postgres(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION))
     }
@@ -35,14 +35,16 @@ impl From<tokio_postgres::Error> for Failure {
     }
 }
 
-/// Classifies a failure. Only an explicit answer of the server counts as a refusal; after any other
-/// failure the outcome is unknown.
+/// Converts a query failure into a [`StoreError`].
+///
+/// Only an explicit error from the server can count as a rejection. After any other failure, the outcome of
+/// the statement is unknown.
 pub(crate) fn classify(failure: &Failure, address: &str) -> StoreError {
     let unavailable = |what: &str| StoreError::Unavailable(format!("the database at {address} {what}"));
     let error = match failure {
         Failure::Timeout => {
             return unavailable(
-                "does not answer in time: it is overloaded, or waits for a synchronous standby that is away",
+                "did not respond in time: it is overloaded, or is waiting for an unavailable synchronous standby",
             );
         }
         Failure::Postgres(error) => error,
@@ -51,7 +53,7 @@ pub(crate) fn classify(failure: &Failure, address: &str) -> StoreError {
         return refusal(error, address);
     }
     if let Some(error) = tls_error::find::<rustls::Error>(error) {
-        let remedy = "Allow the nodes' user without clientcert in pg_hba.conf";
+        let remedy = "In pg_hba.conf, let the chat nodes' user connect without clientcert";
         let mut what = tls_error::describe(error, remedy);
         if let rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext {
             presented, ..
@@ -70,7 +72,7 @@ pub(crate) fn classify(failure: &Failure, address: &str) -> StoreError {
     }
 }
 
-/// Explains an error that the server reported.
+/// Converts an error reported by the server into a [`StoreError`], adding advice for common causes.
 fn refusal(error: &DbError, address: &str) -> StoreError {
     let message = format!("the database at {address}: {}", error.message());
     let refused = |reason| StoreError::Refused(reason, message.clone());
@@ -93,11 +95,11 @@ fn refusal(error: &DbError, address: &str) -> StoreError {
         ))
     } else if *code == SqlState::LOCK_NOT_AVAILABLE {
         StoreError::Unavailable(format!(
-            "the database at {address} has not completed an earlier commit: is its synchronous standby away?"
+            "the database at {address} has not completed an earlier commit: check whether its synchronous standby is available"
         ))
     } else if *code == SqlState::T_R_SERIALIZATION_FAILURE {
         StoreError::Unavailable(format!(
-            "{message}. Through a pooler, nodes cannot choose their level of isolation: ALTER ROLE … SET \
+            "{message}. Chat nodes cannot set the isolation level through a pooler. Run ALTER ROLE … SET \
              default_transaction_isolation = 'read committed'"
         ))
     } else if [SqlState::UNDEFINED_TABLE, SqlState::UNDEFINED_FUNCTION, SqlState::INVALID_SCHEMA_NAME]
@@ -112,7 +114,8 @@ fn refusal(error: &DbError, address: &str) -> StoreError {
     }
 }
 
-/// Contains no secrets, since the URL is not part of it.
+/// Formats an error and its chain of sources. The text contains no secrets, because it does not include the
+/// URL.
 fn with_sources(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

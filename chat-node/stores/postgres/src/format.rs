@@ -1,4 +1,4 @@
-//! The formats of the tables, and the change from the first to the second.
+//! The versions of the table layout, and the upgrade from format 1 to format 2.
 
 use std::{
     sync::{Mutex, MutexGuard},
@@ -9,22 +9,25 @@ use chat_entry::ids::FeatureLevel;
 
 use crate::{connection::Connection, connections::Connections};
 
-/// The level at which every node knows [`Format::Second`].
+/// The lowest feature level at which every node supports [`Format::V2`].
 const SECOND_SINCE: FeatureLevel = FeatureLevel(4);
 
-/// Time between two attempts to change the format.
+/// Delay before a failed format upgrade is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The number in the table `room`. A program refuses one that it does not know.
+/// The version of the table layout, as stored in the `room` table. A node refuses to start on an unknown
+/// version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// Every append updates the row of its shard, and every heartbeat that of its node. Each room begins with it.
+    /// The initial format of every room. Each append updates its shard's row, and each heartbeat updates its
+    /// node's row.
     First = 1,
-    /// Appends and heartbeats pass no more than a few old versions of a row.
+    /// The format that stays fast during long-running transactions. Appends and heartbeats scan only a few
+    /// dead row versions.
     Second = 2,
 }
 
-/// Changes the format once the room's feature level allows it.
+/// Upgrades the tables to format 2 once the room's feature level allows it.
 #[derive(Default)]
 pub(crate) struct Upgrade(Mutex<State>);
 
@@ -39,7 +42,8 @@ impl Upgrade {
         self.state().level = level;
     }
 
-    /// After a failure the room continues in the first format.
+    /// Upgrades the tables to format 2 if the feature level allows it. If the upgrade fails, the room stays
+    /// on format 1 and a later call retries.
     pub(crate) async fn run_if_due(&self, connections: &Connections, connection: &Connection) {
         let schema = &connections.schema;
         if schema.format() == Format::Second || !self.is_due() {
@@ -55,8 +59,9 @@ impl Upgrade {
                 if self.state().failed_at.replace(Instant::now()).is_none() {
                     tracing::warn!(
                         %error,
-                        "cannot add a table and a function to the schema {}, so long transactions in its database \
-                         slow the room down. Let the nodes' user own the schema and its tables",
+                        "cannot add a table and a function to the schema {}, so long-running transactions in the \
+                         database will slow the room down. Make the chat nodes' user the owner of the schema and its \
+                         tables",
                         schema.name()
                     );
                 }

@@ -1,5 +1,4 @@
-//! Heartbeats of the nodes, and the election of a leader. The tables are unlogged, so that a heartbeat
-//! waits for no disk.
+//! Node heartbeats and leader election. The tables are unlogged, so a heartbeat never waits for the disk.
 
 use std::{
     collections::BTreeMap,
@@ -33,10 +32,10 @@ pub(crate) async fn send(store: &PostgresStore, incarnation: Incarnation) -> Res
     let request = leader_election(store).heartbeat_request(incarnation, store.started.elapsed());
     let beat = connections.schema.sql(&statement(connections.schema.format()));
     let me = incarnation.0.cast_signed();
-    // No leader has this name, so that none is replaced.
+    // No leader is ever named "-", so this placeholder leaves the leader unchanged.
     let replaced = request.take_over_from.as_deref().unwrap_or("-");
-    let gone: Vec<i64> = request.expired_peers.iter().map(|gone| gone.0.cast_signed()).collect();
-    let values = [(&me as _, Type::INT8), (&replaced as _, Type::TEXT), (&gone as _, Type::INT8_ARRAY)];
+    let expired: Vec<i64> = request.expired_peers.iter().map(|expired| expired.0.cast_signed()).collect();
+    let values = [(&me as _, Type::INT8), (&replaced as _, Type::TEXT), (&expired as _, Type::INT8_ARRAY)];
     let rows = connection.query(&beat, &values).await.map_err(|failure| connections.handle(&failure))?;
     let row = rows.first().expect("a SELECT without FROM has one row");
     let Some(leader) = row.get::<_, Option<&str>>(0) else {
@@ -46,25 +45,26 @@ pub(crate) async fn send(store: &PostgresStore, incarnation: Incarnation) -> Res
             connections.address()
         )));
     };
-    let incarnations = row.get::<_, Vec<i64>>(1).into_iter().map(|one| Incarnation(one.cast_unsigned()));
+    let incarnations = row.get::<_, Vec<i64>>(1).into_iter().map(|node| Incarnation(node.cast_unsigned()));
     let beats = row.get::<_, Vec<i64>>(2).into_iter().map(i64::cast_unsigned);
     let now = store.started.elapsed();
     let (counts, has_lost_a_node) = {
-        let mut roll_call = store.roll_call.lock().expect("no thread panics while it holds the roll call");
+        let mut tracker =
+            store.roll_call.lock().expect("no thread panics while it holds the heartbeat counters");
         let counts: BTreeMap<_, _> = incarnations.zip(beats).collect();
-        let has_lost_a_node = roll_call.counts.keys().any(|node| !counts.contains_key(node));
-        (roll_call.complete(row.get(3), counts, now), has_lost_a_node)
+        let has_lost_a_node = tracker.counts.keys().any(|node| !counts.contains_key(node));
+        (tracker.complete(row.get(3), counts, now), has_lost_a_node)
     };
     connections.set_promise(&Settings::from_texts([4, 5, 6, 7].map(|column| row.get(column))));
     connections.schema.observe_format(row.get(8));
     let heartbeat =
         leader_election(store).on_heartbeat_reply(incarnation, leader, &counts, store.started.elapsed());
     if heartbeat.leads {
-        // The readers learn that notifications arrive.
+        // Notify regularly, so that readers can tell that notifications work.
         announce(connections, &Hint::All);
         store.upgrade.run_if_due(connections, &connection).await;
     }
-    // A node that has died or left may not have finished its sweep.
+    // A node that died or shut down may not have finished deleting obsolete files.
     if has_lost_a_node {
         connections.sweep.request();
     }
@@ -82,50 +82,61 @@ fn statement(format: Format) -> String {
     include_str!("sql/beat.sql").replace("COUNTING", counting).replace("SETTINGS", SETTINGS)
 }
 
-/// The nodes whose heartbeats the database has, also right after it lost them all.
+/// Tracks the nodes' heartbeat counters across database restarts, which can erase the counters.
 #[derive(Debug, Default)]
 pub(crate) struct RollCall {
-    /// The server's run, as the table `run` identifies it, and when it was first seen.
-    run: (i64, Duration),
+    /// The ID in the `run` table, which changes whenever the database server restarts.
+    run_id: i64,
+    /// When this node first saw the current `run_id`.
+    run_first_seen_at: Duration,
     counts: BTreeMap<Incarnation, u64>,
-    /// The nodes of the run before.
+    /// The nodes that were known before the last database restart.
     before: Vec<Incarnation>,
-    /// Added to the counters, which begin again in every run. It exceeds all earlier results: a counter that has
-    /// its old value again must not look as if it stood still.
+    /// Offset added to the heartbeat counters, which can start from zero again after a database restart.
+    ///
+    /// The offset exceeds all earlier values. Otherwise a reset counter that happens to reach its old value
+    /// would look stalled.
     offset: u64,
 }
 
 impl RollCall {
-    /// Adds the nodes that have not sent a heartbeat since the server restarted, so that they have as much
-    /// time as any other node before they count as dead.
+    /// Adjusts the heartbeat counters read from the database to compensate for a database restart.
+    ///
+    /// Nodes that have not sent a heartbeat since the restart are included for a while, so that they get the
+    /// full failure timeout before they count as dead.
     fn complete(
         &mut self,
-        run: i64,
+        run_id: i64,
         mut counts: BTreeMap<Incarnation, u64>,
         now: Duration,
     ) -> BTreeMap<Incarnation, u64> {
-        if self.run.0 != run {
-            self.run = (run, now);
+        if self.run_id != run_id {
+            self.run_id = run_id;
+            self.run_first_seen_at = now;
             self.offset = self.counts.values().max().map_or(0, |highest| highest + 1);
             self.before = self.counts.keys().copied().collect();
         }
-        if now.saturating_sub(self.run.1) < 2 * FAILURE_TIMEOUT {
+        if now.saturating_sub(self.run_first_seen_at) < 2 * FAILURE_TIMEOUT {
             for node in &self.before {
                 counts.entry(*node).or_insert(0);
             }
         }
-        counts.values_mut().for_each(|count| *count += self.offset);
+        for count in counts.values_mut() {
+            *count += self.offset;
+        }
         self.counts.clone_from(&counts);
         counts
     }
 }
 
-/// Whether appends have space: writes a megabyte where they write, some of it in large values, and takes it
-/// back. Vacuumed space serves only the table that it is in, so another table would not tell.
+/// Returns whether the database has space for appends.
+///
+/// Inserts about 1 MiB of small and large values into the `entries` table and rolls them back. The probe must
+/// use that table, because vacuumed space can be reused only within the same table.
 async fn has_space(connections: &Connections) -> Result<bool, StoreError> {
     let connection = connections.main().await?;
-    // Without BEGIN, the server ends the transaction itself if the first statement fails. PgBouncer in
-    // statement mode would close the connection otherwise.
+    // Without BEGIN, the server rolls back the transaction itself if the first statement fails. Otherwise
+    // PgBouncer in statement mode would close the connection.
     let attempt = connections.schema.sql(
         "INSERT INTO ROOM.entries (shard, index, time, payload) SELECT -1, n, 0, decode(repeat('00', CASE n WHEN 0 \
          THEN 524288 ELSE 1024 END), 'hex') FROM generate_series(0, 512) n; ROLLBACK",
@@ -137,7 +148,8 @@ async fn has_space(connections: &Connections) -> Result<bool, StoreError> {
     }
 }
 
-/// Removes a node that shuts down cleanly. If it was the leader, another node can lead at once.
+/// Deregisters a node that is shutting down cleanly. If the node was the leader, another node can take over
+/// immediately.
 pub(crate) async fn leave(store: &PostgresStore, incarnation: Incarnation) -> Result<(), StoreError> {
     let connection = store.connections.main().await?;
     let leave = store.connections.schema.sql(
@@ -161,25 +173,25 @@ mod tests {
 
     #[test]
     fn node_stays_alive_while_restarts_reset_its_counter() {
-        let (mut roll_call, mut failure_detector) = (RollCall::default(), FailureDetector::default());
+        let (mut counters, mut failure_detector) = (RollCall::default(), FailureDetector::default());
         for run in 1..8 {
             let now = Duration::from_secs(2 * run);
-            let counts = roll_call.complete(run.cast_signed(), [(Incarnation(1), 1)].into(), now);
+            let counts = counters.complete(run.cast_signed(), [(Incarnation(1), 1)].into(), now);
             assert_eq!(failure_detector.observe(&counts, now).len(), 1, "in run {run}");
         }
     }
 
     #[test]
     fn nodes_are_not_forgotten_when_the_server_restarts() {
-        let of = |counts: &[(u64, u64)]| -> BTreeMap<_, _> {
+        let to_map = |counts: &[(u64, u64)]| -> BTreeMap<_, _> {
             counts.iter().map(|(node, count)| (Incarnation(*node), *count)).collect()
         };
-        let mut roll_call = RollCall::default();
+        let mut counters = RollCall::default();
         let mut nodes = |run, counts: &[(u64, u64)], second| {
-            roll_call.complete(run, of(counts), Duration::from_secs(second)).len()
+            counters.complete(run, to_map(counts), Duration::from_secs(second)).len()
         };
         assert_eq!(nodes(7, &[(1, 20), (2, 20), (3, 20)], 20), 3);
-        // The third has left.
+        // Node 3 has left.
         assert_eq!(nodes(7, &[(1, 21), (2, 21)], 21), 2);
         assert_eq!(nodes(8, &[(1, 1)], 22), 2);
         assert_eq!(nodes(8, &[(1, 2)], 23), 2);

@@ -1,23 +1,31 @@
-//! The log of a room in PostgreSQL, in a schema of its own.
+//! Stores a room's log in PostgreSQL, in a dedicated schema.
 //!
-//! An append is one statement: it locks the shard's row in `shards` and inserts the entry with the next
-//! index. The row's lock makes entries visible in the order of their indexes. Every node reads
-//! all entries back with one statement for all shards, woken by its own appends and by `NOTIFY`, or
-//! at short intervals where a connection pooler lets no notification through.
+//! An append is a single statement that locks the shard's row in `shards` and inserts the entry with the next
+//! index. The row lock makes entries visible in index order. Every node reads all shards with a single
+//! statement. Its reader is woken by the node's own appends and by `NOTIFY`, or polls at short intervals if a
+//! connection pooler blocks notifications.
 //!
-//! While any transaction of the database stays open, the server keeps all rows that were updated or deleted
-//! since, and statements must not have to pass them. In format 1, which earlier programs need, the shard's row
-//! counts the entries, and so each append makes the next one slower. In format 2 the last entry tells the next
-//! index. The leader changes the format when the feature level allows it, and the others follow.
+//! While any transaction in the database stays open, the server retains all row versions that were updated or
+//! deleted since it started. Statements must avoid scanning these dead rows. In format 1, which older
+//! releases require, each append updates a counter in the shard's row, and so slows down the next append. In
+//! format 2, the next index is derived from the last entry. The leader upgrades the format when the feature
+//! level allows it, and the other nodes follow.
 //!
-//! No statement relies on anything that a connection remembers, so that a pooler may send each to
-//! another connection. The table `run` is unlogged: PostgreSQL empties it after a crash, on a
-//! promoted standby and in a restored backup, which is when the end of the log may have been lost.
-//! Appends need its row, and whoever writes a new one begins a new lineage.
+//! No statement relies on session state, so a pooler may send each statement to a different server
+//! connection.
 //!
-//! `endpoint.rs` parses the URL, `connection.rs` decides whether a server can hold a log, and `promise.rs`
-//! what it promises. `schema.rs` has the tables, `store.rs` appends, `notifications.rs` wakes and `reader.rs`
-//! reads. Long statements are in the folder `sql`.
+//! The `run` table is unlogged, so PostgreSQL empties it after a crash, on a promoted standby and in a
+//! restored backup. These are the cases in which the end of the log may have been lost. Appends require the
+//! row in `run`, and the node that writes a new row starts a new lineage.
+//!
+//! Main files:
+//!
+//! - `endpoint.rs` parses the URL.
+//! - `connection.rs` connects and checks that the server can hold a log.
+//! - `durability.rs` derives the durability guarantee from the server's settings.
+//! - `schema.rs` creates the tables.
+//! - `store.rs` appends entries, `notifications.rs` wakes the readers, and `reader.rs` reads entries.
+//! - The `sql` directory contains the longer statements.
 
 mod chunks;
 mod connection;

@@ -1,4 +1,5 @@
-//! Lineages: what tells a history that lost its end from the one before.
+//! Starts a new lineage when the database may have lost the end of the log. The lineage distinguishes the new
+//! history from the lost one.
 
 use chat_entry::{
     entry::{Entry, Proposal},
@@ -9,9 +10,11 @@ use tokio_postgres::types::Type;
 
 use crate::{connection::Connection, connections::Connections};
 
-/// Begins a new lineage if the end of the log may have been lost since the present one began, with
-/// entries that no node here knows of. So a position in the lost history is never mistaken for one in
-/// the new history.
+/// Loads each shard's lineage, the ID that distinguishes histories of the log.
+///
+/// Starts a new lineage if the database has restarted, failed over or been restored since the current one
+/// started. Entries unknown to the running nodes may then have been lost. The new lineage ensures that a
+/// position in the lost history is never mistaken for a position in the new one.
 pub(crate) async fn open(connections: &Connections, connection: &Connection) -> Result<(), StoreError> {
     let schema = &connections.schema;
     let handle = |failure| connections.handle(&failure);
@@ -23,26 +26,26 @@ pub(crate) async fn open(connections: &Connections, connection: &Connection) -> 
     );
     let rows = connection.query(&heads, &[]).await.map_err(handle)?;
     for (shard, row) in (0i32..).zip(&rows) {
-        let (present, is_current, run, now): (i64, bool, i64, i64) =
+        let (current, is_current, run, now): (i64, bool, i64, i64) =
             (row.get(0), row.get(1), row.get(2), row.get(3));
         if is_current {
             continue;
         }
-        let next = Lineage(u32::try_from(present).unwrap_or(u32::MAX))
+        let next = Lineage(u32::try_from(current).unwrap_or(u32::MAX))
             .next(now.cast_unsigned().saturating_mul(1000));
         let payload = Entry::encode_proposals(&[Proposal::begins_lineage(next)]);
         let begin = schema.sql(include_str!("sql/begin_lineage.sql"));
         let next = i64::from(next.0);
         let values = [
             (&shard as _, Type::INT4),
-            (&present as _, Type::INT8),
+            (&current as _, Type::INT8),
             (&next as _, Type::INT8),
             (&run as _, Type::INT8),
             (&payload as _, Type::BYTEA),
         ];
         connection.query(&begin, &values).await.map_err(handle)?;
     }
-    // Another node may have been faster.
+    // Read the lineages back, because another node may have started a new one first.
     let lineages = schema.sql("SELECT lineage FROM ROOM.shards ORDER BY shard");
     let rows = connection.query(&lineages, &[]).await.map_err(handle)?;
     connections.set_lineages(rows.iter().map(|row| row.get(0)).collect());

@@ -1,7 +1,11 @@
-//! Notifications that wake the readers of other nodes, and their channels.
+//! `NOTIFY` messages that wake the readers of other nodes.
 //!
-//! Every append notifies the channel that is named like the schema, and those of its hint: one for each node, or the
-//! one for all. A reader listens either to the first kind or to the second.
+//! Every append notifies two kinds of channel:
+//!
+//! - the channel named after the schema, for readers that want every entry;
+//! - the hint channels: one for each node in the append's hint, or a single one for all nodes.
+//!
+//! A reader listens to only one kind at a time.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
@@ -10,10 +14,11 @@ use tokio_postgres::types::Type;
 
 use crate::{connections::Connections, schema::Schema};
 
-/// The notifications that this node has yet to send.
+/// The `NOTIFY` messages that this node has yet to send.
 #[derive(Default)]
 pub(crate) struct Announcements {
-    /// This node, whose reader is woken without the database.
+    /// This node's incarnation. No notification is addressed to it, because the local reader is woken
+    /// directly.
     pub(crate) own: OnceLock<Incarnation>,
     state: Mutex<State>,
 }
@@ -29,7 +34,9 @@ impl Announcements {
         self.state.lock().expect("no thread panics while it holds the announcements")
     }
 
-    /// After `None`, the next append starts a new task.
+    /// Takes the set of nodes that are waiting to be notified.
+    ///
+    /// If this returns `None`, the sending task must exit. The next append spawns a new task.
     fn take_due(&self) -> Option<Hint> {
         let mut state = self.state();
         state.is_sending = state.due.is_some();
@@ -37,8 +44,10 @@ impl Announcements {
     }
 }
 
-/// Wakes the readers. A notification delays the commits of others that notify, so it is not part of the append, and
-/// one can stand for many.
+/// Wakes the local reader, and notifies the readers of other nodes in the background.
+///
+/// `NOTIFY` delays the commits of other transactions that also notify. It is therefore sent separately from
+/// the append, and one notification can cover many appends.
 pub(crate) fn announce(connections: &Arc<Connections>, hint: &Hint) {
     connections.news.wake.notify_one();
     let mut state = connections.announcements.state();
@@ -48,7 +57,10 @@ pub(crate) fn announce(connections: &Arc<Connections>, hint: &Hint) {
     }
 }
 
-/// Statements after which a connection gets the hints for this node or, without one, the news of every append.
+/// Returns the `LISTEN` statements for a reader's connection.
+///
+/// If `hint_recipient` is set, the connection receives only the notifications addressed to that node or to
+/// all nodes. Otherwise it is notified of every append.
 pub(crate) fn listen(schema: &Schema, hinted: Option<Incarnation>) -> String {
     match hinted {
         Some(node) => {
@@ -69,7 +81,8 @@ async fn send_due(connections: Arc<Connections>) {
             }
             Hint::All => channels.push(channel(schema, ALL)),
         }
-        // Nodes that miss a notification find the entries a little later.
+        // Errors are ignored, because nodes that miss a notification find the entries by polling shortly
+        // afterwards.
         if let Ok(connection) = connections.main().await {
             let values = [(&channels as _, Type::TEXT_ARRAY), (&news.node as _, Type::TEXT)];
             let _ = connection.query("SELECT pg_notify(unnest($1), $2)", &values).await;
@@ -79,7 +92,10 @@ async fn send_due(connections: Arc<Connections>) {
 
 const ALL: &str = "all";
 
-/// The schema's name may have the greatest length already. Rooms with equal checksums only wake each other.
+/// Returns the name of the notification channel for `receiver`, which is a node or "all".
+///
+/// The name contains a checksum of the schema name, because the schema name may already have the maximum
+/// length. A checksum collision between rooms only causes spurious wake-ups.
 fn channel(schema: &Schema, receiver: impl std::fmt::Display) -> String {
     format!("chatroom_{:08x}_hints_{receiver}", crc32c::crc32c(schema.name().as_bytes()))
 }

@@ -1,5 +1,7 @@
-//! Deletes the files that snapshots have made obsolete, in the background. The server writes every page of a value that it
-//! deletes, so the sources of one compaction can take it many seconds, for which no append or heartbeat may wait.
+//! Deletes files that newer snapshots have made obsolete.
+//!
+//! The server writes every page of a value that it deletes, so deleting the input files of one compaction can
+//! take many seconds. Deletion runs in the background so that it never blocks appends or heartbeats.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
@@ -25,7 +27,7 @@ struct State {
 
 impl Sweep {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no thread panics while it holds the sweep's state")
+        self.0.lock().expect("no thread panics while it holds the cleanup's state")
     }
 
     pub(crate) fn request(&self) {
@@ -39,15 +41,17 @@ impl Sweep {
     fn begin_if_due(&self) -> bool {
         let mut state = self.state();
         state.is_due |= state.again_at.take_if(|at| *at <= Instant::now()).is_some();
-        let begins = state.is_due && !state.is_running;
-        if begins {
-            (state.is_due, state.is_running) = (false, true);
+        let should_start = state.is_due && !state.is_running;
+        if should_start {
+            state.is_due = false;
+            state.is_running = true;
         }
-        begins
+        should_start
     }
 }
 
-/// Every snapshot and every heartbeat calls this.
+/// Spawns a task that deletes obsolete files, if a cleanup is due and none is running. Called after every
+/// snapshot and heartbeat.
 pub(crate) fn sweep_if_due(connections: &Arc<Connections>) {
     if !connections.sweep.begin_if_due() {
         return;
@@ -55,16 +59,18 @@ pub(crate) fn sweep_if_due(connections: &Arc<Connections>) {
     let connections = Arc::clone(connections);
     tokio::spawn(async move {
         if let Err(error) = delete_all(&connections).await {
-            tracing::warn!(%error, "cannot delete obsolete files in the database; it is tried again in a minute");
+            tracing::warn!(%error, "cannot delete obsolete files in the database; retrying in a minute");
             connections.sweep.request_later();
         }
         connections.sweep.state().is_running = false;
     });
 }
 
-/// One piece at a time, so that other statements of the connection get their turn.
+/// Deletes all obsolete files from the database. Rows are deleted one at a time, so that other statements on
+/// the same connection are not starved.
 async fn delete_all(connections: &Connections) -> Result<(), StoreError> {
-    let (connection, schema) = (connections.main().await?, &connections.schema);
+    let connection = connections.main().await?;
+    let schema = &connections.schema;
     let handle = |failure| connections.handle(&failure);
     let select = schema.sql("SELECT shard, name, piece FROM ROOM.files WHERE name LIKE 'obsolete-%'");
     let delete = schema.sql(include_str!("sql/delete_piece.sql"));
@@ -74,7 +80,7 @@ async fn delete_all(connections: &Connections) -> Result<(), StoreError> {
         let values = [(&shard as _, Type::INT4), (&name as _, Type::TEXT), (&piece as _, Type::INT4)];
         match connection.query(&delete, &values).await {
             Ok(_) => {}
-            // A piece that is locked or damaged must not keep the others.
+            // A locked or damaged piece must not prevent the deletion of the remaining pieces.
             Err(failure) if failure.is_answer() => outcome = Err(failure),
             Err(failure) => return Err(handle(failure)),
         }

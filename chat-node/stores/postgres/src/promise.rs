@@ -1,26 +1,30 @@
-//! The guarantee of an acknowledgement under a server's settings.
+//! Derives the durability of acknowledged appends from the server's settings.
 
 use chat_log::log::Durability;
 
-/// The settings that matter, as the server reports them.
+/// The PostgreSQL settings that affect durability, as reported by the server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Settings {
     pub(crate) fsync: String,
     pub(crate) synchronous_commit: String,
     pub(crate) synchronous_standby_names: String,
-    /// Connected standbys and other receivers of the write-ahead log.
+    /// Number of connected standbys and other receivers of the write-ahead log.
     pub(crate) replicas: i64,
 }
 
-/// An expression for each field, as text, in the order of [`Settings::from_texts`].
+/// The SQL select list that reads the durability settings as text, in the order expected by
+/// [`DurabilitySettings::from_columns`].
 pub(crate) const SETTINGS: &str = "current_setting('fsync'), current_setting('synchronous_commit'), \
      current_setting('synchronous_standby_names'), (SELECT count(*) FROM pg_stat_get_wal_senders())::text";
 
-/// The standby in whose name Neon's safekeepers store the write-ahead log, on several hosts. Its databases run without
-/// `fsync`, since they have no disk of their own.
+/// The synchronous standby name that identifies a database hosted by Neon.
+///
+/// Neon replicates the write-ahead log to several hosts. Its databases are therefore durable even though they
+/// have no local disk and run with `fsync` off.
 const NEON: &str = "walproposer";
 
-/// The durability, and what is left to improve as a part of a sentence.
+/// The durability of acknowledged appends, with an optional warning that says what can be lost and which
+/// setting to change.
 pub(crate) type Promise = (Durability, Option<String>);
 
 impl Settings {
@@ -60,7 +64,7 @@ impl Settings {
             ),
             (_, _, false) if self.replicas > 0 => (
                 Durability::LocalFsync,
-                "the database's standbys copy with a delay, so a failover can lose the latest acknowledged messages: \
+                "the database's standbys replicate asynchronously, so a failover can lose the latest acknowledged messages: \
                  set synchronous_standby_names",
             ),
             (_, _, false) => return (Durability::LocalFsync, None),

@@ -9,32 +9,37 @@ use tokio_postgres::types::Type;
 
 use crate::{connection::Connection, connections::Connections, lineage, notifications::listen};
 
-/// Interval between reads without notifications.
+/// Polling interval while no `NOTIFY` messages are arriving, for example behind a connection pooler.
 const POLL: Duration = Duration::from_millis(20);
-/// The same while notifications arrive. The leader sends at least one every second.
+/// Fallback polling interval while `NOTIFY` messages are arriving. The leader sends at least one per second.
 const POLL_NOTIFIED: Duration = Duration::from_secs(1);
+/// How long after the last `NOTIFY` message the reader assumes that notifications still work.
 const NOTIFIED_WITHIN: Duration = Duration::from_secs(3);
 
-/// Maximum number of entries per shard in one answer.
+/// Maximum number of entries per shard that one query returns.
 const COUNT: i64 = 128;
 
-/// An entry that was read. Its time identifies it, since two histories may have different entries at
-/// the same index.
+/// Identifies the last entry read from a shard.
+///
+/// The timestamp is included because a different entry may have the same index after the database has lost
+/// data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Read {
     pub(crate) index: Index,
-    /// Unknown until the entry is read again.
+    /// The entry's timestamp in microseconds since the Unix epoch, or `None` if it has not been fetched yet.
     pub(crate) time: Option<i64>,
 }
 
 pub struct PostgresReader {
     connections: Arc<Connections>,
-    /// The last entry of each shard that was read.
+    /// The last entry read from each shard, indexed by shard ID.
     after: Vec<Read>,
     connection: Option<(Connection, u64)>,
-    /// Whether the last answer had as many entries of a shard as fit.
+    /// Whether more entries may already be available, so that the next read should not wait for a
+    /// notification.
     is_behind: bool,
-    /// The node for whose hints the connection listens; `None` if it listens for every append.
+    /// The node whose targeted notifications (hints) the connection listens for, or `None` if it listens for
+    /// every append.
     hinted: Option<Incarnation>,
 }
 
@@ -53,7 +58,10 @@ impl PostgresReader {
         Ok((connection, epoch))
     }
 
-    /// Reads from the last entry of each shard on, and checks that this entry is still the same.
+    /// Reads the new entries of all shards.
+    ///
+    /// Also rereads the last known entry of each shard, and returns a fatal error if that entry has changed
+    /// or disappeared.
     async fn read(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
         let connections = Arc::clone(&self.connections);
         if self.connection.as_ref().is_none_or(|(_, epoch)| !connections.is_current(*epoch)) {
@@ -94,7 +102,7 @@ impl PostgresReader {
             Some(shard) => Err(StoreError::Fatal(format!(
                 "the database at {} no longer holds entry {} of shard {shard} as this node received it: the database \
                  came back with another history (restored, failed over with data loss, or crashed before a flush), \
-                 or this node was away for long. The node restarts with the database's current data",
+                 or this node was disconnected for too long. The node restarts with the database's current data",
                 connections.address(),
                 self.after[shard].index
             ))),
@@ -103,16 +111,19 @@ impl PostgresReader {
     }
 
     fn is_notified(&self) -> bool {
-        self.connection.as_ref().is_some_and(|(one, _)| one.was_notified_within(NOTIFIED_WITHIN))
+        self.connection
+            .as_ref()
+            .is_some_and(|(connection, _)| connection.was_notified_within(NOTIFIED_WITHIN))
     }
 
     async fn listen_for(&mut self, hinted: Option<Incarnation>) -> Result<(), StoreError> {
         if std::mem::replace(&mut self.hinted, hinted) != hinted
-            && let Some((connection, _)) = self.connection.as_ref().filter(|(one, _)| !one.is_pooled)
+            && let Some((connection, _)) =
+                self.connection.as_ref().filter(|(connection, _)| !connection.is_pooled)
         {
             let listen = listen(&self.connections.schema, hinted);
             connection.run(&listen).await.map_err(|failure| self.connections.handle(&failure))?;
-            // Notifications from before the change do not arrive.
+            // Notifications sent before the switch are lost, so read without waiting.
             self.is_behind = true;
         }
         Ok(())
@@ -121,16 +132,20 @@ impl PostgresReader {
     async fn wait_and_read(
         &mut self,
         hinted: Option<Incarnation>,
-        longest: Duration,
+        max_wait: Duration,
     ) -> Result<Batch, StoreError> {
         let reading = async {
             self.listen_for(hinted).await?;
-            // Whatever this node needs since the last answer has woken it, or will.
+            // Any entry that this node needs and that was appended since the last read has already triggered
+            // a wake-up, or will trigger one.
             let is_by_timer =
-                !self.is_behind && timeout(longest, self.connections.news.wake.notified()).await.is_err();
+                !self.is_behind && timeout(max_wait, self.connections.news.wake.notified()).await.is_err();
             Ok(Batch { entries: self.read().await?, is_by_timer })
         };
-        reading.await.inspect_err(|_| (self.connection, self.is_behind) = (None, true))
+        reading.await.inspect_err(|_| {
+            self.connection = None;
+            self.is_behind = true;
+        })
     }
 }
 
@@ -149,7 +164,7 @@ impl Reader for PostgresReader {
         if self.is_notified() {
             self.wait_and_read(Some(node), timeout).await
         } else {
-            // A pooler lets no hint through.
+            // Hints do not pass through a connection pooler, so fall back to polling.
             self.next().await.map(Batch::from)
         }
     }

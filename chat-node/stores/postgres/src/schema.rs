@@ -1,4 +1,4 @@
-//! The tables of a room.
+//! Creates and validates the PostgreSQL schema that holds a room's tables.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,14 +10,14 @@ use tokio_postgres::types::Type;
 
 use crate::{connection::Connection, error::classify, format::Format};
 
-/// The last entry of the shard `s`, in every format.
+/// SQL expression for the index of the last entry of the shard aliased as `s`. Works with both table formats.
 const LAST_INDEX: &str =
     "greatest(s.last, (SELECT index FROM ROOM.entries WHERE shard = s.shard ORDER BY index DESC LIMIT 1))";
 
-/// Longest name that PostgreSQL does not cut.
+/// Maximum length of a PostgreSQL identifier. The server truncates longer names.
 const MAX_NAME: usize = 63;
 
-/// The schema that holds the tables of a room and nothing else.
+/// The dedicated PostgreSQL schema that holds a room's tables.
 pub(crate) struct Schema {
     name: String,
     room: String,
@@ -26,35 +26,38 @@ pub(crate) struct Schema {
 
 impl Schema {
     pub(crate) fn new(room: &str) -> Self {
-        let plain: String = room
+        let sanitized: String = room
             .chars()
             .map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' })
             .collect();
-        let mut name = format!("chatroom_{plain}");
-        if plain != room || name.len() > MAX_NAME {
+        let mut name = format!("chatroom_{sanitized}");
+        if sanitized != room || name.len() > MAX_NAME {
             name.truncate(MAX_NAME - 9);
             name = format!("{name}_{:08x}", crc32c::crc32c(room.as_bytes()));
         }
         Self { name, room: room.to_owned(), has_second_format: AtomicBool::new(false) }
     }
 
-    /// The name of the schema, which is also that of the notifications.
+    /// Returns the name of the schema, which is also the name of the room's `NOTIFY` channel.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
-    /// The format of the tables, as far as this node knows.
+    /// Returns the latest table format that this node has observed.
     pub(crate) fn format(&self) -> Format {
         if self.has_second_format.load(Ordering::Relaxed) { Format::Second } else { Format::First }
     }
 
-    /// Records the number of the format that the database reported. It only rises, but answers may be late.
+    /// Records the table format version reported by the database. The recorded version never decreases,
+    /// because responses may arrive late.
     pub(crate) fn observe_format(&self, number: i32) {
         self.has_second_format.fetch_or(number == Format::Second as i32, Ordering::Relaxed);
     }
 
-    /// Fills the schema's name in where a statement says `ROOM`, and the ends of the shard `s` where it says
-    /// `FIRST_INDEX` and `LAST_INDEX`.
+    /// Expands the placeholders in an SQL statement.
+    ///
+    /// `ROOM` becomes the schema name. `FIRST_INDEX` and `LAST_INDEX` become expressions for the first and
+    /// last entry index of the shard aliased as `s`.
     pub(crate) fn sql(&self, statement: &str) -> String {
         statement
             .replace("FIRST_INDEX", include_str!("sql/first_index.sql"))
@@ -70,7 +73,7 @@ impl Schema {
         address: &str,
     ) -> Result<(), OpenError> {
         let failed = |failure| OpenError::from(classify(&failure, address));
-        // Works without any permission for the schema.
+        // This query needs no privileges on the schema.
         let exists = "SELECT count(*) > 0, coalesce(bool_or(EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid \
          AND relname = 'room')), false) FROM pg_namespace n WHERE nspname = $1";
         let rows = connection.query(exists, &[(&self.name, Type::TEXT)]).await.map_err(failed)?;
@@ -91,8 +94,8 @@ impl Schema {
             );
             connection.run(&tables).await.map_err(|failure| match classify(&failure, address) {
                 StoreError::Refused(Reason::StoreReadOnly, message) => OpenError::Unavailable(format!(
-                    "{message}. Nodes create the room's tables: let their user own the database, or create the schema \
-                     for it: CREATE SCHEMA {} AUTHORIZATION …",
+                    "{message}. Chat nodes create the room's tables. Make their user the owner of the database, or create \
+                     the schema for that user: CREATE SCHEMA {} AUTHORIZATION …",
                     self.name
                 )),
                 error => error.into(),
@@ -101,7 +104,7 @@ impl Schema {
         self.check(connection, shards, address).await?;
         match connection.run(&self.sql(include_str!("sql/autovacuum.sql"))).await {
             Err(failure) if !failure.is_answer() => Err(failed(failure)),
-            // The room works without it, and the next start tries again.
+            // The room works without the autovacuum settings, and the next start tries again.
             _ => Ok(()),
         }
     }
@@ -112,7 +115,7 @@ impl Schema {
         let select = self.sql("SELECT name, format, shards FROM ROOM.room");
         let rows = connection.query(&select, &[]).await.map_err(|failure| match classify(&failure, address) {
             StoreError::Refused(Reason::StoreReadOnly, message) => OpenError::Unavailable(format!(
-                "{message}. It belongs to another user: write that one into the URL, or make this one its owner"
+                "{message}. It belongs to another user: put that user in the URL, or make the current user its owner"
             )),
             error => error.into(),
         })?;

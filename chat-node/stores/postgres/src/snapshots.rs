@@ -1,4 +1,4 @@
-//! Snapshots of shards, and the parts of the history that they refer to.
+//! Saves and loads shard snapshots and the history chunks that they refer to.
 
 use chat_entry::ids::{Index, ShardId};
 use chat_log::{
@@ -11,10 +11,11 @@ use tokio_postgres::types::Type;
 
 use crate::{connection::Connection, connections::Connections, error::Failure};
 
-/// Size of a piece of a file: the server holds a few copies of one in memory.
+/// Maximum size of one piece (table row) of a stored file. Files are split because the server holds several
+/// copies of a row in memory.
 pub(crate) const PIECE_BYTES: usize = 4 << 20;
 
-/// Attempts to load a snapshot while other nodes replace it.
+/// Maximum number of attempts to load a snapshot, which other nodes may replace concurrently.
 const TRIES: usize = 5;
 
 pub(crate) async fn save(connections: &Connections, new: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
@@ -24,10 +25,10 @@ pub(crate) async fn save(connections: &Connections, new: &NewSnapshot) -> Result
     let connection = connections.main().await.map_err(|error| failed(&error.into()))?;
     let mut chunks = new.kept_chunks.clone();
     for chunk in &new.new_chunks {
-        let kept = chunk.reference();
-        let uploaded = upload(connections, &connection, shard, &kept.name(), &chunk.bytes).await;
+        let reference = chunk.reference();
+        let uploaded = upload(connections, &connection, shard, &reference.name(), &chunk.bytes).await;
         uploaded.map_err(|failure| failed(&connections.handle(&failure)))?;
-        chunks.push(kept);
+        chunks.push(reference);
     }
     chunks.sort();
     let bytes = encode_snapshot(&new.meta, &chunks, &new.place, &new.state);
@@ -42,7 +43,8 @@ pub(crate) async fn save(connections: &Connections, new: &NewSnapshot) -> Result
     Ok(Snapshot { meta: new.meta, state: Vec::new(), chunks, place: new.place.clone() })
 }
 
-/// Uploads a file. Its name contains its checksum, so an existing one has the same content.
+/// Uploads a file to the `files` table in pieces. File names include a checksum, so an existing file with the
+/// same name has the same content and is kept.
 pub(crate) async fn upload(
     connections: &Connections,
     connection: &Connection,
@@ -78,34 +80,37 @@ impl From<Failure> for NotActivated {
     }
 }
 
-/// Puts an uploaded snapshot into use and removes the entries that it makes obsolete; or changes nothing. The last
-/// of `names` is that of the snapshot itself.
+/// Atomically makes an uploaded snapshot the shard's active snapshot, then deletes the entries that are no
+/// longer needed.
+///
+/// `file_names` lists the snapshot's chunks, followed by the snapshot file itself.
 async fn activate(
     connections: &Connections,
     connection: &Connection,
     new: &NewSnapshot,
-    names: &[String],
+    file_names: &[String],
 ) -> Result<(), NotActivated> {
     let (shard, index) = (i32::from(new.meta.shard.0), new.meta.index.0.cast_signed());
     let lineage = connections.lineage(new.meta.shard).unwrap_or(-1);
-    let snapshot = names.last().expect("at least the snapshot");
+    let snapshot = file_names.last().expect("at least the snapshot");
     let activate = connections.schema.sql(include_str!("sql/activate.sql"));
     let values = [
         (&shard as _, Type::INT4),
         (&lineage as _, Type::INT8),
         (&index as _, Type::INT8),
-        (&names as _, Type::TEXT_ARRAY),
+        (&file_names as _, Type::TEXT_ARRAY),
         (&snapshot as _, Type::TEXT),
     ];
-    // Without an answer, the server may still complete the statement.
+    // Even if no response arrives, the server may complete the statement, so schedule a cleanup.
     let rows =
         connection.query(&activate, &values).await.inspect_err(|_| connections.sweep.request_later())?;
     let Some(previous) = rows.first().map(|row| row.get::<_, i64>(0)) else {
         return Err(why_not(connections, connection, new).await?);
     };
     connections.sweep.request();
-    // Not in the same step, which holds up appends. The previous snapshot stays readable for nodes that
-    // lag by less than one, and the newest entry always exists for the comparison of histories.
+    // Trim in a separate statement, because activation blocks appends. Entries from the previous snapshot on
+    // are retained for nodes that lag by less than one snapshot. The latest entry always remains, so that
+    // readers can verify the log.
     let trim = connections.schema.sql(
         "DELETE FROM ROOM.entries WHERE shard = $1 AND index < $2 AND index >= (SELECT (FIRST_INDEX) FROM \
          ROOM.shards s WHERE s.shard = $1)",
@@ -114,7 +119,7 @@ async fn activate(
     Ok(())
 }
 
-/// Finds out why a snapshot was not put into use.
+/// Determines why the database did not activate a snapshot.
 async fn why_not(
     connections: &Connections,
     connection: &Connection,
@@ -132,12 +137,13 @@ async fn why_not(
     } else {
         SnapshotError::Store {
             place: connections.address(),
-            reason: "parts of it are missing, or the database's history changed meanwhile".to_owned(),
+            reason: "some of the snapshot's files are missing, or the database's history changed during the upload".to_owned(),
         }
     }))
 }
 
-/// Loads a shard's active snapshot with the chunks that a start needs.
+/// Loads a shard's active snapshot, together with the chunks that a node needs at startup. Returns `None` if
+/// the shard has no snapshot.
 pub(crate) async fn load(
     connections: &Connections,
     shard: ShardId,
@@ -154,7 +160,7 @@ pub(crate) async fn load(
         }
         match load_named(connections, &connection, shard, name).await.map_err(handle)? {
             Ok(found) => return Ok(Some(found)),
-            // The snapshot was replaced meanwhile, or is damaged. The next attempt shows which.
+            // The snapshot was either replaced concurrently or is damaged. The next attempt shows which.
             Err(what) => damage = what,
         }
     }
@@ -180,14 +186,15 @@ async fn load_named(
     for chunk in chunks_for_start(&snapshot.chunks) {
         let bytes = download(connections, connection, shard, &chunk.name()).await?;
         if crc32c::crc32c(&bytes) != chunk.crc {
-            return Ok(Err("a part of its history is missing, or has a wrong checksum".to_owned()));
+            return Ok(Err("one of its history chunks is missing or has a wrong checksum".to_owned()));
         }
         chunks.push(bytes);
     }
     Ok(Ok((snapshot, chunks)))
 }
 
-/// Returns nothing if there is no such file; its checksum tells.
+/// Downloads a file from the `files` table. A missing file yields no bytes, which the caller detects through
+/// the checksum.
 async fn download(
     connections: &Connections,
     connection: &Connection,

@@ -1,4 +1,4 @@
-//! Implements the store of the shared log on top of PostgreSQL.
+//! The PostgreSQL implementation of [`Store`].
 
 use std::{
     sync::{
@@ -42,18 +42,20 @@ pub struct PostgresStore {
     pub(crate) roll_call: Mutex<RollCall>,
     pub(crate) upgrade: Upgrade,
     pub(crate) started: Instant,
-    /// The database has refused an append for lack of space.
+    /// Whether the database has rejected an append for lack of space, and no space has been freed since.
     pub(crate) is_full: AtomicBool,
-    /// The last entry of each shard when the extents were read, with its time. A reader that starts
-    /// there verifies that the database still has it.
+    /// The index and timestamp of each shard's last entry, as of the latest call to `extents`. A reader that
+    /// starts at such an entry verifies that the database still holds it.
     ends: Mutex<Vec<Read>>,
 }
 
-/// Attempts to find snapshots and the entries behind them while other nodes replace both.
+/// Maximum number of attempts to load the snapshots and the log range that follows them. Other nodes may
+/// replace both concurrently.
 const TRIES: usize = 5;
 
 impl PostgresStore {
-    /// Connects, creates the room's tables if they do not exist, and loads what a node starts with.
+    /// Connects to the database, creates the room's tables if necessary, and loads the latest snapshots and
+    /// entry ranges.
     pub async fn open(options: Options) -> Result<Opened<Self>, OpenError> {
         let connections = Arc::new(Connections::new(options));
         let store = Self {
@@ -87,7 +89,10 @@ impl PostgresStore {
         )))
     }
 
-    /// Runs the append of the tables' format. Another node may have changed that since the last heartbeat.
+    /// Inserts an entry with the statement that matches the table format.
+    ///
+    /// If the format 1 statement fails with a duplicate key, checks whether another node has upgraded the
+    /// tables, and retries with format 2 if so.
     async fn insert_entry(
         &self,
         connection: &Connection,
@@ -100,7 +105,9 @@ impl PostgresStore {
                 return inserted;
             }
             let rows = connection.query(&schema.sql("SELECT format FROM ROOM.room"), &[]).await?;
-            rows.iter().for_each(|row| schema.observe_format(row.get(0)));
+            for row in &rows {
+                schema.observe_format(row.get(0));
+            }
             if schema.format() == Format::First {
                 return inserted;
             }
@@ -155,13 +162,13 @@ impl Store for PostgresStore {
         payload: Arc<[u8]>,
         hint: Hint,
     ) -> Result<Index, StoreError> {
-        let comparing = || {
+        let verification_pending = || {
             StoreError::Unavailable(format!(
                 "the history of the database at {} is being compared with this node's",
                 self.connections.address()
             ))
         };
-        let lineage = self.connections.lineage(shard).ok_or_else(comparing)?;
+        let lineage = self.connections.lineage(shard).ok_or_else(verification_pending)?;
         let connection = self.connections.appending(shard).await?;
         let number = i32::from(shard.0);
         let payload = &payload[..];
@@ -175,7 +182,7 @@ impl Store for PostgresStore {
         })?;
         let Some(row) = rows.first() else {
             self.connections.require_verification();
-            return Err(comparing());
+            return Err(verification_pending());
         };
         announce(&self.connections, &hint);
         Ok(Index(row.get::<_, i64>(0).cast_unsigned()))

@@ -1,4 +1,4 @@
-//! A real server on this host, for tests. It can be killed, and restarted with the same data.
+//! A real PostgreSQL server on this host, for tests. It can be killed and restarted with the same data.
 
 use std::{
     env,
@@ -23,25 +23,28 @@ use tokio_postgres::{NoTls, SimpleQueryMessage};
 
 use crate::{Options, PostgresStore};
 
-/// The server refuses to run as root; as root, it runs as this user (`nobody` on every Linux).
+/// The ID of the user `nobody`. PostgreSQL refuses to run as root, so tests running as root start it as this
+/// user.
 const NOBODY: u32 = 65_534;
 
-/// Rules for connections: an administrator without a password, for the tests, and everybody else with one.
+/// The contents of `pg_hba.conf`. The tests' `admin` user needs no password, and all other users do.
 const RULES: &str = "host all,replication admin 127.0.0.0/8 trust\nhost all,replication admin samehost trust\n\
                      host all all all scram-sha-256\n";
 
-/// A user that owns a database, as on a hosted server.
+/// SQL that creates the test users: `chat`, which owns its database as on a hosted server, and the
+/// unprivileged `guest`.
 const USER: &str = "CREATE ROLE chat LOGIN PASSWORD 'sesame';\nCREATE DATABASE chat OWNER chat;\n\
                     CREATE ROLE guest LOGIN PASSWORD 'sesame';\n";
 
-/// The data of a new server. Copying it is faster than making it again, and one copy stays for later tests.
+/// Path of an initialized data directory that new servers copy, which is faster than running `initdb`. The
+/// directory is kept for later test runs.
 static TEMPLATE: LazyLock<PathBuf> = LazyLock::new(|| {
     let parts = format!("{USER}{RULES}{:?}", program("postgres").get_program());
     let name = format!("chat-postgres-{}-{:08x}", getuid().as_raw(), crc32c::crc32c(parts.as_bytes()));
     let template = env::temp_dir().join(name);
     if !template.exists() {
         let made = make_template();
-        // Another test may have been faster.
+        // The rename fails if another test created the template first.
         let _ = fs::rename(made.path(), &template);
     }
     template.join("data")
@@ -61,9 +64,9 @@ fn make_template() -> TempDir {
     directory
 }
 
-/// A server with its own data directory. Dropping it removes both.
+/// A PostgreSQL server with its own data directory. Dropping it stops the server and removes the directory.
 pub struct TestServer {
-    // First, so that it ends before its directory is removed.
+    // Declared first, so that the process is stopped before its directory is removed.
     process: Option<Process>,
     directory: TempDir,
     address: SocketAddr,
@@ -81,12 +84,13 @@ impl TestServer {
         Self::start_at(harness::reserve(), settings)
     }
 
-    /// The same at another address.
+    /// Starts a server with the given settings that listens on `address`.
     pub fn start_at(address: SocketAddr, settings: &[&str]) -> Self {
         Self::on(owned_directory(), address, settings)
     }
 
-    /// Starts a standby of this server, which must allow it (`wal_level`, `max_wal_senders`).
+    /// Starts a standby of this server. This server's `wal_level` and `max_wal_senders` must allow
+    /// replication.
     pub fn standby(&self, name: &str) -> Self {
         let directory = owned_directory();
         let source = format!(
@@ -115,7 +119,7 @@ impl TestServer {
         server
     }
 
-    /// Writes a file into the data directory that only the server may read.
+    /// Writes a file to the data directory, readable only by the server's user.
     pub fn write_data(&self, name: &str, text: &str) {
         let path = self.data().join(name);
         fs::write(&path, text).expect("the directory can be written");
@@ -125,7 +129,7 @@ impl TestServer {
         }
     }
 
-    /// Options of the room `lounge`.
+    /// Returns store options for a room named `lounge` on this server.
     pub fn options(&self, shards: u16) -> Options {
         let options = Options::new(self.files(), "lounge".to_owned(), shards);
         Options { connect_within: PATIENCE, answer_within: PATIENCE, ..options }
@@ -145,17 +149,17 @@ impl TestServer {
         Process::start_with_log(&mut command, log).expect("a server")
     }
 
-    /// Writes the room's schema to a file, as its owner, with the command of `docs/backup.md`.
+    /// Dumps `schema` to `file` as the schema's owner, using the `pg_dump` command from `docs/backup.md`.
     pub fn dump(&self, schema: &str, file: &Path) {
         run(program("pg_dump").args(["--schema", schema, "--file"]).arg(file).arg(self.url()));
     }
 
-    /// Runs the statements of such a file.
+    /// Restores a dump by executing the SQL statements in `file`.
     pub fn load(&self, file: &Path) {
         run(program("psql").args(["--quiet", "--set=ON_ERROR_STOP=1", "--file"]).arg(file).arg(self.url()));
     }
 
-    /// Runs statements as the administrator, and returns the first column of the last answer.
+    /// Executes statements as the administrator, and returns the first column of every result row.
     pub fn execute(&self, statements: &str) -> Vec<String> {
         self.try_execute(statements).unwrap_or_else(|error| panic!("{statements}: {error:?}"))
     }
@@ -182,9 +186,9 @@ impl StoreServer for TestServer {
         self.address
     }
 
-    /// It has the password of the database's owner.
+    /// Returns a URL for connecting to `address` as the database's owner, including the password.
     fn url_at(&self, address: SocketAddr) -> String {
-        // Behind a relay the server sees other ports than the nodes, as if there was a pooler.
+        // Behind a relay, the server sees different client ports, which would be mistaken for a pooler.
         let direct = if address == self.address { "" } else { "?pgbouncer=false" };
         format!("postgresql://chat:sesame@{address}/chat{direct}")
     }
@@ -206,7 +210,7 @@ impl StoreServer for TestServer {
             copy_folder(&TEMPLATE, &self.data());
         }
         until("the server answers", || {
-            // It refuses to start until the last process of its predecessor has ended.
+            // The server refuses to start until all processes of the previous server have exited.
             if self.process.as_mut().is_none_or(|process| process.exit_status().is_some()) {
                 self.process = Some(self.start_process());
             }
@@ -218,7 +222,7 @@ impl StoreServer for TestServer {
         self.process = None;
     }
 
-    /// Its data would need a file system of its own.
+    /// Returns `false`, because simulating a full disk would need a separate file system for the data.
     fn fill(&self, _bytes: u64) -> bool {
         false
     }
@@ -257,7 +261,7 @@ impl StoreSetup for TestServer {
     }
 }
 
-/// A directory that the server's user owns.
+/// Creates a temporary directory owned by the user that the server runs as.
 fn owned_directory() -> TempDir {
     let directory = tempfile::tempdir().expect("a directory");
     if is_root() {
@@ -266,7 +270,8 @@ fn owned_directory() -> TempDir {
     directory
 }
 
-/// A program of PostgreSQL. Debian keeps them out of PATH, in a folder for each version.
+/// Returns a command that runs the PostgreSQL binary `name`. Also searches Debian's per-version directories,
+/// which are not in `PATH`.
 fn program(name: &str) -> Command {
     let mut installed = installed().into_iter().map(|version| version.join("bin").join(name));
     let found = find_program(name).or_else(|| installed.find(|file| file.is_file()));
@@ -276,16 +281,16 @@ fn program(name: &str) -> Command {
     if is_root() {
         command.uid(NOBODY).gid(NOBODY);
     }
-    // A directory that the user may enter.
+    // Use a working directory that the server's user can access.
     command.current_dir("/");
     command
 }
 
-/// The installed versions, the newest first.
+/// Returns the directories of the installed PostgreSQL versions, highest version first.
 fn installed() -> Vec<PathBuf> {
-    let folders = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let mut folders: Vec<_> = folders.map(|folder| folder.path()).collect();
-    let number = |folder: &PathBuf| folder.file_name()?.to_str()?.parse::<u32>().ok();
-    folders.sort_by_key(|folder| std::cmp::Reverse(number(folder)));
-    folders
+    let directories = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let mut directories: Vec<_> = directories.map(|directory| directory.path()).collect();
+    let number = |directory: &PathBuf| directory.file_name()?.to_str()?.parse::<u32>().ok();
+    directories.sort_by_key(|directory| std::cmp::Reverse(number(directory)));
+    directories
 }

@@ -4,12 +4,13 @@ use chat_trust::{Trust, Verification};
 use rustls::RootCertStore;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-/// Returns `None` if there is no certificate in `ca`.
+/// Builds the TLS connector for the database. Returns `None` if verification is enabled and `ca` is set but
+/// contains no certificate.
 pub(crate) fn connector(verification: Verification, ca: Option<&[u8]>) -> Option<MakeRustlsConnect> {
-    // Some may be the server's own, instead of a CA's.
+    // These may include the server's own certificate instead of a CA's.
     let known = chat_trust::certificates_in(ca.unwrap_or_default());
     let trust = if ca.is_some() { Trust::Only(&known) } else { Trust::System };
-    // Without any trusted CA, every server is refused with a message about its certificate.
+    // If no CA is trusted, every server is rejected with an error about its certificate.
     let roots = match (verification != Verification::None).then(|| trust.roots()) {
         Some(roots) if roots.is_empty() && ca.is_some() => return None,
         roots => roots.unwrap_or_else(RootCertStore::empty),

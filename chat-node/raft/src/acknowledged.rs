@@ -1,16 +1,17 @@
-//! Log ends that each member has acknowledged to this node as a leader, and that this member had acknowledged before it
-//! started.
+//! Protects elections from a member whose disk was rolled back to an earlier state.
 //!
-//! A member whose disk was put back to an earlier state has forgotten entries that it acknowledged. With its vote, a
-//! node could lead that lacks them as well, and they would be lost. So it asks the others at each start. It votes only
-//! for nodes that have as much as it once had, and does not stand for election itself before it has that again.
+//! Such a member has lost entries that it acknowledged. Its vote could elect a leader that is missing them as
+//! well, and the entries would be lost. At each start, a member therefore asks its peers what it had
+//! acknowledged. It votes only for candidates that have those entries, and does not become a candidate until
+//! it has them again.
 //!
-//! Only a leader knows what a member has acknowledged, and that may have been the member itself, or a process that has
-//! ended. So every entry that another node knows to be committed counts as well. That prevents no proper election:
-//! Raft elects nobody who lacks such an entry.
+//! Only a leader knows what a member has acknowledged, and that leader may have been the member itself, or a
+//! process that has exited. So every entry that a peer knows to be committed counts as well. This prevents no
+//! legitimate election, because Raft never elects a candidate that is missing a committed entry.
 //!
-//! The member has forgotten its votes too. It could vote twice in a term, or give a majority to a leader that it has
-//! helped to replace. So it moves on to the latest term of the others before it answers any candidate or leader.
+//! The member has lost its votes too. It could vote twice in a term, or complete the quorum of a leader that
+//! it helped to replace. It therefore advances to the latest term of its peers before it responds to any
+//! candidate or leader.
 
 use std::{
     collections::BTreeMap,
@@ -32,29 +33,36 @@ use crate::{
     types::{LogId, Vote},
 };
 
-/// Time for the others to answer: five round trips between distant nodes, as TCP, TLS and the hello come first. While a
-/// member is silent, votes wait that long after a start.
+/// Timeout for asking a peer what this member had acknowledged.
+///
+/// It allows five round trips between distant nodes, since the TCP, TLS and protocol handshakes come first.
+/// If a peer is unresponsive, voting is delayed by this long after startup.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Time without a leader after which a member says why it does not help to elect one.
+/// Time without a leader after which a member that is missing acknowledged entries logs a warning.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Tracks how much of each shard's log the members have acknowledged, to detect a disk that was rolled back.
 pub(crate) struct Acknowledged {
-    /// By member, one end for each shard.
+    /// The log ends that members have acknowledged to this node as their leader, by member ID and then by
+    /// shard.
     by_others: Mutex<BTreeMap<u64, Vec<LogEnd>>>,
-    /// The most that this member may have acknowledged; `None` until the others were asked.
+    /// For each shard, the highest log end that this member may have acknowledged before it started. `None`
+    /// until the peers have been asked.
     before: watch::Sender<Option<Vec<LogEnd>>>,
-    /// Whether the node has started without a log. It learns from a leader whom it could ask.
+    /// Whether the node started with an empty log. Such a node does not know its peers until a leader
+    /// contacts it.
     is_new: bool,
 }
 
-/// The answers of the others, each with one element per shard.
+/// The peers' combined reports of what this member did before it started. Each vector has one element per
+/// shard.
 struct Answers {
-    /// Log ends that this member has acknowledged.
+    /// The log ends that this member is known to have acknowledged.
     certain: Vec<LogEnd>,
-    /// Log ends that it may have acknowledged.
+    /// The highest log ends that this member may have acknowledged.
     possible: Vec<LogEnd>,
-    /// The latest terms in which it may have voted.
+    /// The latest term of each shard in which this member may have voted.
     terms: Vec<u64>,
 }
 
@@ -64,16 +72,18 @@ impl Acknowledged {
         Self { by_others: Mutex::default(), before: watch::Sender::new(None), is_new }
     }
 
-    /// Waits until this member may answer a leader.
+    /// Waits until this member has advanced to the latest terms of its peers, so that it can safely respond
+    /// to a leader. Returns immediately on a new node.
     pub(crate) async fn wait_for_terms(&self) {
         if !self.is_new {
-            // The sender is `self`.
+            // Cannot fail, because `self` owns the sender.
             let _ = self.before.subscribe().wait_for(Option::is_some).await;
         }
     }
 }
 
 impl LogEnd {
+    /// Returns the end of a log whose last entry is `last`.
     pub(crate) fn behind(last: &LogId) -> Self {
         Self { term: term(last), length: last.index + 1 }
     }
@@ -91,7 +101,7 @@ impl Node {
         }
     }
 
-    /// Answers a member that asks what it has acknowledged.
+    /// Builds the response to a member that asks which entries it has acknowledged to this node.
     pub(crate) fn acknowledged_by(&self, member: MemberId) -> Answer {
         self.record_acknowledged();
         let by_others = self.acknowledged.by_others.lock().expect("no thread panics while it holds them");
@@ -122,34 +132,41 @@ impl Node {
         all
     }
 
-    /// Whether this member has asked the others what it had acknowledged. It does not vote before.
+    /// Returns whether this member has asked its peers which entries it acknowledged before it started. The
+    /// member does not vote until then.
     pub fn knows_acknowledged(&self) -> bool {
         self.acknowledged.before.borrow().is_some()
     }
 
-    /// Whether this member may have acknowledged entries of a shard that it does not have.
+    /// Returns whether the shard's log may be missing entries that this member acknowledged before it
+    /// started.
     pub(crate) fn lacks_acknowledged(&self, shard: ShardId) -> bool {
         let before = self.acknowledged.before.borrow();
         let before = before.as_ref().and_then(|before| before.get(usize::from(shard.0)));
         self.log_ends().get(usize::from(shard.0)) < before
     }
 
-    /// Why this member must not vote for a candidate whose log ends with `last`.
+    /// Returns the reason to deny a vote to a candidate whose last log entry is `last`, or `None` if Raft may
+    /// decide.
     pub(crate) async fn reason_not_to_vote(&self, shard: ShardId, last: Option<&LogId>) -> Option<String> {
         let mut before = self.acknowledged.before.subscribe();
         let before = before.wait_for(Option::is_some).await.ok()?;
         let before = *before.as_ref()?.get(usize::from(shard.0))?;
         let is_behind = last.map_or_else(LogEnd::default, LogEnd::behind) < before;
-        is_behind.then(|| format!("the candidate lacks entries of shard {shard} that were acknowledged"))
+        is_behind.then(|| format!("the candidate is missing acknowledged entries of shard {shard}"))
     }
 }
 
-/// Asks what this member has acknowledged before, then records what others do, until it is dropped.
+/// Asks the peers which entries this member acknowledged before it started, and enables elections once that
+/// is safe.
+///
+/// The task then keeps recording the acknowledgements of other members until it is dropped.
 pub(crate) async fn track_acknowledged(node: Arc<Node>) {
     for group in &node.groups {
         group.raft.runtime_config().elect(false);
     }
-    // Raft has yet to report what it read from the disk. A new node learns of the others when it is admitted.
+    // Wait until Raft reports the membership from the disk. A new node learns the membership when it is
+    // admitted.
     let mut metrics = node.directory().raft.metrics();
     while metrics.borrow_and_update().membership_config.membership().nodes().next().is_none() {
         if metrics.changed().await.is_err() {
@@ -170,9 +187,9 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
     if lacking > 0 {
         tracing::warn!(
             shards = lacking,
-            "the disk of this member lacks entries that it had acknowledged: it was put back to an earlier state, or \
-             does not keep what it reports as flushed. Until the member has them again, it does not lead, and votes \
-             for nobody who lacks them"
+            "this member's disk lacks entries that it had acknowledged: the disk was rolled back, or it loses \
+             flushed writes. Until the member has these entries again, it does not become leader, and does not vote \
+             for candidates that are missing them"
         );
     }
     let recording = async {
@@ -185,11 +202,14 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
     join(join_all(groups.map(|(shard, group)| allow_elections(&node, shard, group))), recording).await;
 }
 
-/// Makes this member refuse earlier leaders, and all candidates of this term: it votes for an ID that nobody has.
+/// Advances the group to `term` by voting for an unused member ID.
+///
+/// This member then rejects leaders of earlier terms, and all candidates in `term`.
 async fn advance_to_term(group: &Group, term: u64) {
     let (own, last) = group.log.inspect(|log| (log.vote, log.last()));
     if term > own.map_or(0, |vote| vote.leader_id.term) {
-        // After a start, Raft refuses other votes for a while unless the leader on its disk has asked for them.
+        // For a while after startup, Raft rejects vote requests unless the stored leader asked for a
+        // transfer.
         let request =
             VoteRequest { vote: Vote::new(term, 0), last_log_id: last, leadership_transfer_from: own };
         // Fails only if the group has stopped, and then the node stops as well.
@@ -197,11 +217,11 @@ async fn advance_to_term(group: &Group, term: u64) {
     }
 }
 
-/// Lets this member stand for election in a shard as soon as it lacks nothing there.
+/// Enables elections for the shard once this member has all entries that it may have acknowledged.
 async fn allow_elections(node: &Node, shard: ShardId, group: &Group) {
     let mut metrics = group.raft.metrics();
     let mut complete = pin!(async {
-        // Nobody else could send entries to the only voter.
+        // A sole voter has no leader that could send it the missing entries.
         while node.lacks_acknowledged(shard) && !group.membership().voter_ids().eq([node.me.0]) {
             if metrics.changed().await.is_err() {
                 return;
@@ -213,16 +233,18 @@ async fn allow_elections(node: &Node, shard: ShardId, group: &Group) {
         if !group.timer.has_heard_leader(WARN_AFTER) {
             tracing::warn!(
                 %shard,
-                "this member lacks acknowledged entries, and has no leader. It elects nobody who lacks them too: bring \
-                 back the nodes that have them. If those are gone for good, restart this node, which gives the entries up"
+                "this member is missing acknowledged entries and has no leader. It does not vote for candidates that \
+                 are also missing them: bring back the nodes that have the entries. If those nodes are permanently \
+                 lost, restart this node to give up the entries"
             );
             return complete.await;
         }
     }
 }
 
-fn raise<T: Copy + Ord>(ends: &mut [T], to: &[T]) {
-    for (end, to) in ends.iter_mut().zip(to) {
-        *end = (*end).max(*to);
+/// Replaces each element of `values` with the maximum of itself and the corresponding element of `others`.
+fn raise<T: Copy + Ord>(values: &mut [T], others: &[T]) {
+    for (value, other) in values.iter_mut().zip(others) {
+        *value = (*value).max(*other);
     }
 }

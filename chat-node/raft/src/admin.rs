@@ -3,36 +3,36 @@
 use chat_entry::ids::MemberId;
 use tokio::sync::oneshot;
 
-/// A request to bootstrap the room on this node.
+/// A request to bootstrap a room's Raft cluster on this node.
 #[derive(Debug)]
 pub struct BootstrapRequest {
-    /// The member that the request is for.
+    /// The member ID that this node is expected to have. The request is rejected if the ID differs.
     pub member: MemberId,
     pub answer: oneshot::Sender<Result<(), String>>,
 }
 
-/// An admin request that is or will be carried out.
+/// The outcome of a successful admin request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdminOutcome {
     Accepted,
-    /// Repeating the request has no effect.
+    /// The request had already been carried out, so nothing changed.
     AlreadyDone,
 }
 
-/// Why an admin request was not carried out.
+/// The error returned by an admin request.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
     #[error("{0}")]
     Refused(String),
-    /// No member has this id.
+    /// No member has the given ID.
     #[error("{0}")]
     NoSuchMember(String),
-    /// The request may succeed later.
+    /// The request failed, but a retry may succeed.
     #[error("{0}")]
     Failed(String),
 }
 
-/// A member id as the admin API shows it.
+/// Formats a member ID as 16 hexadecimal digits, as the admin API shows it.
 pub(crate) fn hex(id: u64) -> String {
     format!("{id:016x}")
 }

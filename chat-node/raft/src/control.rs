@@ -1,4 +1,4 @@
-//! Admin requests to the node and its status, available from any thread as soon as the process
+//! A handle for admin requests and status queries. It can be used from any thread as soon as the process
 //! starts.
 
 use std::{
@@ -19,10 +19,11 @@ use crate::{
     split_history::SplitOptions,
 };
 
-/// Time to transfer the leadership of all groups.
+/// Timeout for transferring the leadership of all Raft groups.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Handle of a node. Clones refer to the same node.
+/// A handle for sending admin requests to the local Raft node and reading its status. Clones refer to the
+/// same node.
 #[derive(Clone)]
 pub struct Control {
     stage: Arc<Mutex<Stage>>,
@@ -33,8 +34,8 @@ pub struct Control {
 enum Stage {
     /// The data directory is not open yet.
     Opening,
-    /// The node waits to be bootstrapped or admitted, or, if it belongs to a cluster already, for
-    /// its logs to start.
+    /// The node is waiting to be bootstrapped or admitted. If it already has a cluster ID, it is waiting for
+    /// its Raft groups to start.
     Waiting(MemberId, Option<ClusterId>),
     Removed,
     Running(Arc<Node>),
@@ -69,7 +70,7 @@ impl Control {
         *self.stage() = Stage::Running(Arc::clone(node));
     }
 
-    /// The node with its groups, once it belongs to a cluster.
+    /// Returns the running node, or `None` if its Raft groups have not started.
     pub fn node(&self) -> Option<Arc<Node>> {
         match &*self.stage() {
             Stage::Running(node) => Some(Arc::clone(node)),
@@ -77,7 +78,8 @@ impl Control {
         }
     }
 
-    /// This node's member id, once its data directory is open.
+    /// Returns this node's member ID, or `None` if the data directory is not open yet or the member was
+    /// removed.
     pub fn member(&self) -> Option<MemberId> {
         match &*self.stage() {
             Stage::Running(node) => Some(node.me),
@@ -86,20 +88,21 @@ impl Control {
         }
     }
 
-    /// Bootstraps the room on this node.
+    /// Bootstraps the room's Raft cluster with this node as its only member. Fails if `member` is not this
+    /// node's ID.
     pub async fn bootstrap(&self, member: MemberId) -> Result<AdminOutcome, AdminError> {
         if let Some(node) = self.node() {
             let alone = node.members().keys().eq([&node.me.0]);
             return if alone && node.me == member {
                 Ok(AdminOutcome::AlreadyDone)
             } else {
-                Err(AdminError::Refused("this node is part of a room already".to_owned()))
+                Err(AdminError::Refused("this node is already part of a room".to_owned()))
             };
         }
         let (answer, done) = oneshot::channel();
-        let ended = |_| AdminError::Failed("this node is not ready to bootstrap a room".to_owned());
-        self.bootstrap_requests.try_send(BootstrapRequest { member, answer }).map_err(|_| ended(()))?;
-        done.await.map_err(|_| ended(()))?.map_err(AdminError::Refused)?;
+        let not_ready = || AdminError::Failed("this node is not ready to bootstrap a room".to_owned());
+        self.bootstrap_requests.try_send(BootstrapRequest { member, answer }).map_err(|_| not_ready())?;
+        done.await.map_err(|_| not_ready())?.map_err(AdminError::Refused)?;
         Ok(AdminOutcome::Accepted)
     }
 
@@ -110,9 +113,10 @@ impl Control {
         leader_client::remove_member(&node, member.0).await
     }
 
-    /// Starts an unsafe recovery: this member continues the room with its data, and the rest of the
-    /// cluster `abandoned_cluster` is abandoned. It takes effect when the node restarts, which it
-    /// does by itself.
+    /// Starts an unsafe recovery, in which this member forms a new cluster from its own data and abandons
+    /// `abandoned_cluster`.
+    ///
+    /// The node restarts automatically to carry out the recovery.
     pub fn start_unsafe_recovery(
         &self,
         member: MemberId,
@@ -124,26 +128,28 @@ impl Control {
         node.start_unsafe_recovery(member, abandoned_cluster)
     }
 
-    /// Waits until this node has everything that the room has acknowledged so far, and returns the last entry of each
-    /// shard. Fails with the reason if that takes long.
+    /// Waits until this node has applied all entries committed so far, and returns the last index of each
+    /// shard.
+    ///
+    /// Returns an error on timeout, or if the node is not running.
     pub async fn catch_up(&self) -> Result<Vec<Index>, String> {
         let node = self.node().ok_or("this node is not part of a room")?;
         leader_client::catch_up(&node).await?;
         Ok(node.groups.iter().map(|group| group.state_machine.extent().last).collect())
     }
 
-    /// Transfers the leadership of all groups to other members. The node may lead again later.
+    /// Transfers the leadership of all Raft groups to other members. The node may become leader again later.
     pub async fn transfer_leadership(&self) -> Result<(), AdminError> {
         let Some(node) = self.node() else { return Ok(()) };
         if node.transfer_leadership(TRANSFER_TIMEOUT).await {
             return Ok(());
         }
         Err(AdminError::Failed(
-            "no other member accepts the leadership: the others are unreachable, or decline".to_owned(),
+            "cannot transfer the leadership: the other members are unreachable or declined it".to_owned(),
         ))
     }
 
-    /// Transfers the leadership of all groups before the node shuts down. The node does not lead
+    /// Transfers the leadership of all Raft groups before shutdown, and prevents this node from being elected
     /// again.
     pub async fn prepare_shutdown(&self) {
         if let Some(node) = self.node() {
@@ -151,8 +157,8 @@ impl Control {
         }
     }
 
-    /// Whether this member is leaving the room and has no vote left in any group. Until then the
-    /// other members may need it.
+    /// Returns whether this member is leaving the room and is no longer a voter in any group. Until then, the
+    /// other members may need it for a quorum.
     pub fn is_drained(&self) -> bool {
         self.node().is_some_and(|node| {
             let needed = node.groups.iter().any(|group| {
@@ -165,8 +171,8 @@ impl Control {
         })
     }
 
-    /// Tells the node how many nodes may fail at the same time, as the log says. The shards that it
-    /// leads change their voters accordingly.
+    /// Sets the number of simultaneous node failures that the room must tolerate. The shards that this node
+    /// leads adjust their voters to match.
     pub fn set_tolerated_failures(&self, failures: u16) {
         if let Some(node) = self.node() {
             node.set_tolerated_failures(failures);
@@ -177,7 +183,7 @@ impl Control {
         self.split.send_replace(options);
     }
 
-    /// The cluster section of the node's status.
+    /// Returns the cluster section of the node's status report.
     pub fn cluster(&self) -> Cluster {
         let node = match &*self.stage() {
             Stage::Running(node) => Arc::clone(node),
@@ -226,7 +232,8 @@ fn group_status(node: &Node, shard: u16, group: &crate::group::Group) -> status:
     let membership = metrics.membership_config.membership();
     let leads = group.leads(node.me.0);
     let caught_up = if leads { group.caught_up(node.me.0) } else { BTreeSet::new() };
-    // While the voters change, the earlier ones must still have a majority: a new voter makes up for none of them.
+    // During a membership change, the old voters still need their own quorum. New voters cannot replace them
+    // yet, so they are reported as learners.
     let earlier = metrics.committed_membership_config.membership().get_joint_config().first();
     let (voters, becoming): (Vec<_>, Vec<_>) =
         membership.voter_ids().partition(|id| earlier.is_none_or(|earlier| earlier.contains(id)));

@@ -27,37 +27,37 @@ use crate::{
 mod new_lineage;
 pub mod unsafe_recovery;
 
-/// The content of a data directory, as recovered at startup.
+/// An open, locked data directory with the state that was recovered from it at startup.
 pub struct DataDir {
     pub identity: Identity,
-    /// One log per group, the directory's first.
+    /// The Raft log of each shard, indexed by shard ID.
     pub logs: Vec<InMemoryLog>,
-    /// The newest snapshot of each group, with its position in the group's log.
+    /// The latest snapshot of each shard, with its position in the Raft log. Indexed by shard ID.
     pub snapshots: Vec<Option<(Snapshot, LastIncluded)>>,
     pub store: SnapshotStore,
     pub report: RecoveryReport,
-    /// Damaged snapshots. The newest undamaged one was loaded instead.
+    /// The errors of damaged snapshots that were skipped in favour of an older snapshot.
     pub skipped_snapshots: Vec<SnapshotError>,
     wal: Wal,
     disk: Arc<dyn Disk>,
     lock: Box<dyn DirectoryLock>,
 }
 
-/// The recovered state of a group.
+/// The state of one Raft group, as recovered from the data directory.
 pub struct RecoveredGroup {
     pub log: InMemoryLog,
-    /// The newest snapshot, with its position in the group's log.
+    /// The latest snapshot, if any, with its position in the Raft log.
     pub snapshot: Option<(Snapshot, LastIncluded)>,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    #[error("cannot lock {place}: {source}")]
-    Lock { place: String, source: io::Error },
-    #[error("{place} is in use by another process. Stop that process, or configure another data directory")]
-    InUse { place: String },
-    #[error("cannot remove the data of a former member from {place}: {source}")]
-    Clear { place: String, source: io::Error },
+    #[error("cannot lock {path}: {source}")]
+    Lock { path: String, source: io::Error },
+    #[error("{path} is in use by another process. Stop that process, or configure another data directory")]
+    InUse { path: String },
+    #[error("cannot remove the data of a former member from {path}: {source}")]
+    Clear { path: String, source: io::Error },
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error(transparent)]
@@ -69,32 +69,33 @@ pub enum DataDirError {
     #[error("cannot read the log position of the snapshot of shard {shard}: {source}")]
     LastIncluded { shard: ShardId, source: postcard::Error },
     #[error(
-        "the log of shard {shard} begins behind entry {purged}, but its newest usable snapshot ends at entry {snapshot}: \
+        "the log of shard {shard} starts after entry {purged}, but its latest usable snapshot ends at entry {snapshot}: \
          entries are missing between them{}. Remove the data directory and let the node join as a new member. The other \
          members have all entries",
         damaged.as_ref().map(|what| format!(" ({what})")).unwrap_or_default()
     )]
     Gap { shard: ShardId, purged: u64, snapshot: u64, damaged: Option<String> },
     #[error(
-        "the log of shard {shard} lacks entries before entry {before}: a file of the write-ahead log is missing. Restore \
+        "the log of shard {shard} has a gap before entry {before}: a file of the write-ahead log is missing. Restore \
          the data directory, or remove it and let the node join as a new member"
     )]
     MissingEntries { shard: ShardId, before: u64 },
     #[error(
-        "{place} holds the data of the member {present:?} of this room, but this node is {name:?}. Two nodes cannot be \
+        "{path} holds the data of the member {present:?} of this room, but this node is {name:?}. Two nodes cannot be \
          the same member: give this node its own data directory, or an empty one"
     )]
-    OtherMember { place: String, present: String, name: String },
+    OtherMember { path: String, present: String, name: String },
     #[error("the log holds entries of shard {shard}, but the room has only {shards} shards")]
     UnknownShard { shard: ShardId, shards: u16 },
     #[error("the disk is full: free some space, or give the node a larger volume")]
     Full,
 }
 
-/// Marker file that exists while the files of the log are being removed. If it is found at startup, the
-/// removal continues.
+/// Name of the marker file that exists while the data directory is being cleared. If the file is found at
+/// startup, clearing resumes.
 const CLEARING: &str = "clearing";
 
+/// Deletes the identity and all data files except imported history, if the clearing marker file exists.
 fn finish_clearing(disk: &Arc<dyn Disk>) -> io::Result<()> {
     let files = disk.list()?;
     if !files.iter().any(|file| file.name == CLEARING) {
@@ -110,22 +111,24 @@ fn finish_clearing(disk: &Arc<dyn Disk>) -> io::Result<()> {
 }
 
 impl DataDir {
-    /// Locks and reads the data directory. An empty one gets the identity `wanted`; the identity of
-    /// any other must match its room and number of shards.
-    pub fn open(disk: Arc<dyn Disk>, wanted: &Identity, wal: &WalOptions) -> Result<Self, DataDirError> {
-        let place = disk.location();
+    /// Locks the data directory and recovers its contents.
+    ///
+    /// An empty directory is initialized with the identity `expected`. An existing directory must have the
+    /// same room and shard count as `expected`.
+    pub fn open(disk: Arc<dyn Disk>, expected: &Identity, wal: &WalOptions) -> Result<Self, DataDirError> {
+        let path = disk.location();
         let lock = disk.lock().map_err(|source| match source.kind() {
-            io::ErrorKind::WouldBlock => DataDirError::InUse { place: place.clone() },
-            _ => DataDirError::Lock { place: place.clone(), source },
+            io::ErrorKind::WouldBlock => DataDirError::InUse { path: path.clone() },
+            _ => DataDirError::Lock { path: path.clone(), source },
         })?;
-        wanted.check()?;
-        finish_clearing(&disk).map_err(|source| DataDirError::Clear { place: place.clone(), source })?;
+        expected.check()?;
+        finish_clearing(&disk).map_err(|source| DataDirError::Clear { path: path.clone(), source })?;
         let (identity, expect) = match Identity::read(&*disk)? {
             Some(found) => {
-                found.check_against(wanted, &*disk)?;
+                found.check_against(expected, &*disk)?;
                 (found, Expect::Log)
             }
-            None => (wanted.clone(), Expect::Nothing),
+            None => (expected.clone(), Expect::Nothing),
         };
         let store = SnapshotStore::new(Arc::clone(&disk));
         if expect == Expect::Nothing {
@@ -134,7 +137,7 @@ impl DataDir {
         let (wal, report) =
             Wal::open(Arc::clone(&disk), WalOptions { log_id: identity.member.0, ..wal.clone() }, expect)?;
         if expect == Expect::Nothing {
-            // Last, so that a data directory with an identity always has a log.
+            // Written last, so that a data directory with an identity always has a log.
             identity.write(&*disk)?;
         }
         store.remove_leftovers()?;
@@ -154,8 +157,9 @@ impl DataDir {
         Ok(data_dir)
     }
 
-    /// Bootstraps a cluster on this node: makes it the only voter of every group. The log of a
-    /// standalone node is kept, and becomes the beginning of the groups' logs.
+    /// Bootstraps a cluster by making this node the only voter of every Raft group.
+    ///
+    /// If the node ran standalone before, its existing entries become the start of the Raft logs.
     pub fn bootstrap(&mut self, me: &PeerNode, cluster: ClusterId) -> Result<(), DataDirError> {
         let member = self.identity.member.0;
         let nodes = BTreeMap::from([(member, me.clone())]);
@@ -167,7 +171,7 @@ impl DataDir {
             let is_bootstrapped =
                 log.entries.iter().any(|entry| matches!(entry.payload, EntryPayload::Membership(_)));
             if is_bootstrapped {
-                // An earlier attempt has written it already.
+                // An earlier bootstrap attempt already wrote this group's membership entry.
                 continue;
             }
             let index = log.last().map_or(0, |last| last.index + 1);
@@ -183,33 +187,34 @@ impl DataDir {
         self.persist_cluster_id(cluster)
     }
 
-    /// Whether the data directory holds no data of a room.
+    /// Returns whether the data directory has no log entries and no snapshots.
     pub fn is_empty(&self) -> bool {
         self.logs.iter().all(|log| log.entries.is_empty()) && self.snapshots.iter().all(Option::is_none)
     }
 
-    /// Records which cluster this node belongs to, after the cluster admitted it.
+    /// Writes the ID of the cluster that this node belongs to into the identity file.
     pub fn persist_cluster_id(&mut self, cluster: ClusterId) -> Result<(), DataDirError> {
         self.identity.cluster = Some(cluster);
         self.identity.write(&*self.disk)?;
         Ok(())
     }
 
-    /// Refuses the data directory of another node: if two nodes cast the same member's vote, Raft's
-    /// guarantees are void.
+    /// Returns an error if the data directory belongs to a node with a different name.
+    ///
+    /// Two nodes that vote as the same member would break Raft's safety guarantees.
     pub fn check_name(&self, name: &str) -> Result<(), DataDirError> {
         let present = self.memberships(0).find_map(|membership| {
             membership.get_node(&self.identity.member.0).map(|node| node.name.clone())
         });
         match present {
             Some(present) if present != name => {
-                Err(DataDirError::OtherMember { place: self.disk.location(), present, name: name.to_owned() })
+                Err(DataDirError::OtherMember { path: self.disk.location(), present, name: name.to_owned() })
             }
             _ => Ok(()),
         }
     }
 
-    /// The memberships that a group's log and snapshot hold, newest first.
+    /// Returns the memberships in a group's log and snapshot, latest first.
     fn memberships(&self, group: u16) -> impl Iterator<Item = &Membership> {
         let logged = self.logs.get(usize::from(group)).into_iter().flat_map(|log| log.entries.iter().rev());
         let logged = logged.filter_map(|entry| match &entry.payload {
@@ -217,10 +222,10 @@ impl DataDir {
             EntryPayload::Blank | EntryPayload::Normal(_) => None,
         });
         let snapshot = self.snapshots.get(usize::from(group)).into_iter().flatten();
-        logged.chain(snapshot.map(|(_, place)| place.membership.membership()))
+        logged.chain(snapshot.map(|(_, last_included)| last_included.membership.membership()))
     }
 
-    /// Logs what recovery had to repair.
+    /// Logs the repairs that were made during recovery.
     pub(crate) fn log_recovery_report(&self) {
         for damaged in &self.skipped_snapshots {
             tracing::warn!(error = %damaged, "skipped a damaged snapshot and used an older one");
@@ -239,7 +244,7 @@ impl DataDir {
         &self.disk
     }
 
-    /// The parts that the node's groups are started with.
+    /// Splits the data directory into the locked write-ahead log and the recovered state of each Raft group.
     pub fn into_parts(self) -> (LockedWal, Vec<RecoveredGroup>) {
         let Self { logs, snapshots, wal, lock, .. } = self;
         let groups = logs.into_iter().zip(snapshots);
@@ -247,27 +252,30 @@ impl DataDir {
         (LockedWal { wal, lock }, groups)
     }
 
-    /// Removes the data of a member that was removed from the room, so that the node can join as a
-    /// new member.
+    /// Deletes the data of a member that was removed from the room, so that the node can join as a new
+    /// member.
     pub fn clear(self) -> Result<(), DataDirError> {
         let Self { identity, disk, lock, .. } = self;
-        let place = disk.location();
+        let path = disk.location();
         let clear = || {
             disk.create(CLEARING)?;
             disk.sync_dir()?;
             finish_clearing(&disk)
         };
-        clear().map_err(|source| DataDirError::Clear { place, source })?;
+        clear().map_err(|source| DataDirError::Clear { path, source })?;
         tracing::info!(member = %identity.member, "removed the data of a member that had left the room");
         drop(lock);
         Ok(())
     }
 
-    /// Like [`Self::clear`], but the history stays as imports: after an unsafe recovery no other disk may have it.
+    /// Like [`Self::clear`], but keeps the message history so that it can be imported after the node rejoins.
+    ///
+    /// After an unsafe recovery, this disk may have the only copy of that history.
     pub fn clear_except_history(self) -> Result<(), DataDirError> {
         for (Snapshot { meta, chunks, .. }, _) in self.snapshots.iter().flatten() {
             let earlier = self.store.import(meta.shard).unwrap_or_default();
-            // An import that is complete and has not ended has older history than the snapshot.
+            // A complete import that is still pending has older history than the snapshot, so it is not
+            // replaced.
             let has_import = !earlier.is_empty() && self.store.absent(meta.shard, &earlier)?.is_empty();
             if chunks.first().is_some_and(ChunkRef::is_catalog) && !has_import {
                 let absent = self.store.absent(meta.shard, chunks)?;
@@ -287,7 +295,7 @@ impl DataDir {
         }
     }
 
-    /// Reads all entries that are kept into memory.
+    /// Loads all entries that have not been purged from the write-ahead log into memory.
     fn read_log(&mut self) -> Result<(), DataDirError> {
         let shards = self.identity.shards;
         if let Some((group, _)) = self.wal.groups().find(|(group, _)| *group > shards) {
@@ -333,7 +341,7 @@ impl DataDir {
                 Kind::Truncate => {
                     log.truncate(record.index.checked_sub(1).map(|index| log_id(record.term, index)));
                 }
-                // Only the newest record of these kinds counts; it was read above.
+                // Only the latest record of these kinds matters, and it was read above.
                 Kind::Purge | Kind::Vote | Kind::Committed | Kind::Mark => {}
             }
         }
@@ -353,18 +361,25 @@ impl DataDir {
                         self.store.remove_newer(shard, loaded.snapshot.meta.index)?;
                     }
                     self.skipped_snapshots.extend(loaded.skipped_snapshots);
-                    let place = LastIncluded::of(&loaded.snapshot)
+                    let last_included = LastIncluded::of(&loaded.snapshot)
                         .map_err(|source| DataDirError::LastIncluded { shard, source })?;
-                    Some((loaded.snapshot, place))
+                    Some((loaded.snapshot, last_included))
                 }
             };
-            self.align_with_snapshot(group, snapshot.as_ref().map(|(_, place)| place.last), damaged)?;
+            self.align_with_snapshot(
+                group,
+                snapshot.as_ref().map(|(_, last_included)| last_included.last),
+                damaged,
+            )?;
             self.snapshots.push(snapshot);
         }
         Ok(())
     }
 
-    /// Makes a group's log continue where its snapshot ends.
+    /// Makes a group's log consistent with its snapshot, discarding the log if it does not contain the
+    /// snapshot's last entry.
+    ///
+    /// Returns an error if entries are missing between the snapshot and the log.
     fn align_with_snapshot(
         &mut self,
         group: u16,
@@ -379,16 +394,16 @@ impl DataDir {
             let snapshot = snapshot.map_or(0, |snapshot| snapshot.index + 1);
             return Err(DataDirError::Gap { shard, purged: purged.index + 1, snapshot, damaged });
         }
-        // A snapshot from another node is saved before the log is changed. The snapshot holds
-        // committed entries only. A log without its last entry ends before it, or was never committed
-        // from some entry on.
+        // A snapshot from a peer is saved before the log is updated, and covers only committed entries. A log
+        // without the snapshot's last entry is either too short or has an uncommitted suffix, so it can be
+        // discarded.
         if let Some(snapshot) = snapshot
             && !log.contains(snapshot)
         {
             let mut batch = Batch::default();
             Record::Truncate(None).write(group, &mut batch);
             Record::Purge(snapshot).write(group, &mut batch);
-            // The purge frees files, which a full disk needs.
+            // Use reserved space: on a full disk, this purge is what frees files.
             self.write(&mut batch, Space::Reserved)?;
             let log = &mut self.logs[usize::from(group)];
             log.entries = VecDeque::new();

@@ -1,13 +1,14 @@
-//! Elections that do not wait for the election timeout:
+//! Starts elections without waiting for the election timeout, in two cases:
 //!
-//! - The leader's process has died, which breaks its connections at once. Each voter drops its lease.
-//! - The leader of a busy group has been silent until its lease ran out.
+//! - The leader's process has died, which closes its connections immediately. Each voter then drops the
+//!   leader's lease.
+//! - The leader of a busy group has been silent until its lease expired.
 //!
-//! The voters stand for election one after the other.
-//! Raft's rules stay the same: a candidate is not elected if its log is incomplete, or if a
-//! majority still receives heartbeats from the leader.
+//! The voters become candidates one after another. Raft's rules are unchanged: a candidate is not elected if
+//! its log is incomplete, or if a quorum still receives heartbeats from the leader.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -18,16 +19,21 @@ use tokio::{sync::broadcast::error::RecvError, time};
 
 use crate::{group::Group, node::Node, runtime::Instant, types::TypeConfig};
 
-/// Time within which the other voters notice the loss as well.
+/// Delay before the first fast election, which gives the other voters time to notice that the leader is gone.
 const NOTICE_DELAY: Duration = Duration::from_millis(5);
-/// Duration of an election, after which the next voter stands.
+/// Delay between the candidacies of successive voters after the leader's process has died. It is long enough
+/// for one election.
 const ELECTION_TURN: Duration = Duration::from_millis(20);
-/// The same after half a second of silence. Beside that it costs little, and distant voters do not split the vote.
+/// Delay between the candidacies of successive voters after the leader has stopped sending heartbeats.
+///
+/// It is long enough to avoid split votes between distant voters, and adds little to the 500 ms that have
+/// already passed.
 const PATIENT_TURN: Duration = Duration::from_millis(100);
-/// Attempts of each voter. After that the regular election timeout applies.
+/// Maximum number of fast elections that a voter starts before it falls back to the regular election timeout.
 const MAX_ATTEMPTS: u32 = 5;
 
-/// Runs until the node is dropped.
+/// Starts an election whenever the process of a group's leader is found to have died. Runs until the node is
+/// dropped.
 pub async fn run_fast_elections(node: Weak<Node>) {
     let Some(mut lost_members) = node.upgrade().map(|node| node.peers.lost_members()) else { return };
     loop {
@@ -48,7 +54,7 @@ pub async fn run_fast_elections(node: Weak<Node>) {
     }
 }
 
-/// The reason to replace a leader.
+/// The way in which a leader has failed.
 #[derive(Clone, Copy)]
 pub(crate) enum Absence {
     Dead(MemberId),
@@ -71,37 +77,36 @@ impl Absence {
     }
 }
 
-/// The number of voters that stand before this one; `None` if this node has no vote.
-fn turn(me: MemberId, lost: u64, group: &Group) -> Option<u32> {
-    let others =
-        group.membership().voter_ids().filter(|id| *id != lost).collect::<std::collections::BTreeSet<_>>();
-    let before = others.iter().position(|id| *id == me.0)?;
-    u32::try_from(before).ok()
+/// Returns how many voters become candidates before this node does, or `None` if this node is not a voter.
+fn turn(me: MemberId, failed_leader: u64, group: &Group) -> Option<u32> {
+    let candidates: BTreeSet<_> = group.membership().voter_ids().filter(|id| *id != failed_leader).collect();
+    let rank = candidates.iter().position(|id| *id == me.0)?;
+    u32::try_from(rank).ok()
 }
 
-pub(crate) async fn stand_for_election(node: Arc<Node>, shard: ShardId, absence: Absence) {
+pub(crate) async fn stand_for_election(node: Arc<Node>, shard: ShardId, failure: Absence) {
     let Some(group) = node.group(shard) else { return };
-    let Some(turn) = group.leader().and_then(|lost| turn(node.me, lost, group)) else { return };
+    let Some(rank) = group.leader().and_then(|lost| turn(node.me, lost, group)) else { return };
     let vote = group.raft.metrics().borrow_watched().vote;
     let is_absent = || {
         let metrics = group.metrics();
-        metrics.vote == vote && absence.lasts(&metrics)
+        metrics.vote == vote && failure.lasts(&metrics)
     };
-    if let Absence::Dead(lost) = absence {
-        // Has the effect of the leader resigning: this node is free to vote for another one.
+    if let Absence::Dead(lost) = failure {
+        // Acts as if the leader had resigned, so that this node is free to vote for another candidate.
         let release = TransferLeaderRequest::new(vote, lost.0, None);
         if !is_absent() || group.raft.handle_transfer_leader(release).await.is_err() {
             return;
         }
         node.expect_election(group);
     }
-    time::sleep(NOTICE_DELAY + absence.turn() * turn).await;
+    time::sleep(NOTICE_DELAY + failure.turn() * rank).await;
     for _ in 0..MAX_ATTEMPTS {
         let may_lead =
             !node.is_shutting_down() && node.knows_acknowledged() && !node.lacks_acknowledged(shard);
         if !is_absent() || !may_lead || group.raft.trigger().elect(true).await.is_err() {
             return;
         }
-        time::sleep(absence.turn() * 3).await;
+        time::sleep(failure.turn() * 3).await;
     }
 }

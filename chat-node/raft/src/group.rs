@@ -1,4 +1,4 @@
-//! The Raft group of one shard on this node: its configuration, and what its metrics say.
+//! The Raft group of one shard on this node: its configuration, and helpers that interpret its metrics.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,24 +24,28 @@ use crate::{
     types::{Membership, PeerNode, TypeConfig},
 };
 
-/// Time for a member to answer a heartbeat or an append. It limits the distance between nodes. openraft calls it the
-/// heartbeat interval, and demands that it is shorter than the election timeout.
+/// Timeout for a heartbeat or append RPC, in milliseconds. It limits the round-trip time between nodes.
+///
+/// openraft uses its `heartbeat_interval` setting for this, and requires it to be shorter than the election
+/// timeout.
 const APPEND_TIMEOUT_MS: u64 = 250;
-/// Range of the election timeout. A follower starts an election after twice this time without a
-/// heartbeat, since it first lets the leader's lease expire.
+/// Minimum and maximum election timeout, in milliseconds.
+///
+/// A follower first waits for the leader's lease to expire, so it starts an election after about twice this
+/// time without a heartbeat.
 pub(crate) const ELECTION_TIMEOUT_MS: (u64, u64) = (300, 500);
-/// A leader that has heard from no majority for this long does not know whether it still leads.
+/// How long a leader assumes that it is still the leader after a quorum last acknowledged it.
 const LEADER_LEASE: Duration = Duration::from_millis(1_500);
-/// A learner that lags by at most this many entries gets its vote.
+/// Maximum number of entries by which a learner may lag and still be promoted to voter.
 const MAX_LEARNER_LAG: u64 = 256;
-/// A member that has answered the group's leader within this time counts as reachable.
+/// How long a member counts as reachable after its last response to the leader.
 const REACHABLE_WITHIN: Duration = Duration::from_secs(1);
 
 /// The Raft group of one shard.
 pub struct Group {
     pub raft: Raft<TypeConfig, StateMachine>,
     pub state_machine: StateMachine,
-    /// The log that Raft uses.
+    /// A handle to the group's Raft log storage.
     pub(crate) log: GroupLog,
     pub(crate) leader_history: LeaderHistory,
     pub(crate) timer: GroupTimer,
@@ -52,10 +56,10 @@ impl Group {
         self.raft.metrics().borrow_watched().clone()
     }
 
-    /// Returns when a member other than `than` leads.
-    pub(crate) async fn wait_for_other_leader(&self, than: Option<u64>) {
+    /// Waits until the group has a leader other than `old_leader`.
+    pub(crate) async fn wait_for_other_leader(&self, old_leader: Option<u64>) {
         let mut metrics = self.raft.server_metrics();
-        while metrics.borrow_and_update().current_leader.is_none_or(|leader| Some(leader) == than) {
+        while metrics.borrow_and_update().current_leader.is_none_or(|leader| Some(leader) == old_leader) {
             if metrics.changed().await.is_err() {
                 // The group has stopped, and the node stops as well.
                 return std::future::pending().await;
@@ -63,8 +67,10 @@ impl Group {
         }
     }
 
-    /// Waits while this node leads and has the same proposal uncommitted. Voters with full disks answer heartbeats but commit
-    /// nothing, and each retry would take more of the leader's memory.
+    /// Waits while this node is the leader and its log has an uncommitted entry with the same payload.
+    ///
+    /// This keeps retries from filling the leader's memory when voters with full disks respond to heartbeats
+    /// but commit nothing.
     pub(crate) async fn wait_for_earlier_attempt(&self, me: u64, payload: &[u8]) {
         let mut metrics = self.raft.metrics();
         while metrics.borrow_and_update().current_leader == Some(me)
@@ -80,7 +86,7 @@ impl Group {
         self.raft.metrics().borrow_watched().current_leader
     }
 
-    /// Whether this node leads the group and a majority has confirmed that recently.
+    /// Returns whether this node is the group's leader, and a quorum has confirmed that recently.
     pub fn leads(&self, me: u64) -> bool {
         let Ok(leader) = self.raft.as_leader() else { return false };
         let alone = || {
@@ -99,17 +105,17 @@ impl Group {
         self.membership().nodes().map(|(id, node)| (*id, node.clone())).collect()
     }
 
-    /// The voter sets of the group: two while a change of voters is in progress, else one.
+    /// Returns the group's voter sets: two during a joint-consensus membership change, otherwise one.
     pub(crate) fn joint_config(&self) -> Vec<BTreeSet<u64>> {
         self.raft.metrics().borrow_watched().membership_config.membership().get_joint_config().clone()
     }
 
-    /// The members that have confirmed recently that they have all or nearly all of the group's
-    /// log, according to its leader.
+    /// Returns the members that responded recently and have replicated nearly all of the log, including `me`.
+    /// Only the leader has this information.
     pub fn caught_up(&self, me: u64) -> BTreeSet<u64> {
         let metrics = self.metrics();
         let last = metrics.last_log_index.map_or(0, |last| last + 1);
-        let answered = |id: &u64| {
+        let is_responsive = |id: &u64| {
             let at = metrics.heartbeat.as_ref().and_then(|of| of.get(id).copied().flatten());
             at.is_some_and(|at| at.elapsed() < REACHABLE_WITHIN)
         };
@@ -117,7 +123,7 @@ impl Group {
             .replication
             .iter()
             .flatten()
-            .filter(|(id, matched)| matched.next_index() + MAX_LEARNER_LAG >= last && answered(id))
+            .filter(|(id, matched)| matched.next_index() + MAX_LEARNER_LAG >= last && is_responsive(id))
             .map(|(id, _)| *id)
             .collect();
         caught_up.insert(me);
@@ -125,7 +131,9 @@ impl Group {
     }
 }
 
-/// Until a leader has, a change of voters that an earlier leader began may still take effect.
+/// Returns whether an entry of the current term has been committed and applied.
+///
+/// Until then, a membership change started by an earlier leader may still take effect.
 pub(crate) fn has_committed_in_term(metrics: &RaftMetrics<TypeConfig>) -> bool {
     metrics.last_applied.as_ref().map(term) == Some(metrics.current_term)
 }
@@ -152,20 +160,21 @@ fn config(group: u16) -> Config {
         election_timeout_min,
         election_timeout_max,
         enable_pre_vote: Some(true),
-        // The node's timer sends them.
+        // The node's shared timer sends the heartbeats.
         enable_heartbeat: false,
-        // A former leader would stand for election at its start, before it has asked the others what its disk may have lost.
+        // Otherwise a former leader would resume at startup, before it has asked its peers what its disk may
+        // have lost.
         enable_leader_restore: Some(false),
-        // A member that lost a part of its log (an old copy of its data directory, or a disk that
-        // did not flush) receives it again. Without this its leader would stop.
+        // Replicate the log again to a member that lost part of it (an old copy of its data directory, or a
+        // disk that did not flush). Without this setting, its leader would stop.
         allow_log_reversion: Some(true),
         install_snapshot_timeout: 10_000,
         max_payload_entries: 512,
-        // The workers make the snapshots, and this node purges the entries that they cover.
+        // The workers take the snapshots, and this node purges the entries that they cover.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: 512,
         ..Config::default()
     };
-    config.validate().expect("these go together")
+    config.validate().expect("the Raft configuration is valid")
 }

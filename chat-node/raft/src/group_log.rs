@@ -1,5 +1,5 @@
-//! A Raft group's log. All entries that are kept are in memory; writes go to the journal that all
-//! groups of the node share.
+//! The log storage of a Raft group. All entries that have not been purged are kept in memory. Writes go to
+//! the journal, which all groups of the node share.
 
 use std::{
     collections::VecDeque,
@@ -23,17 +23,17 @@ use crate::{
     types::{Entry, LogId, TypeConfig, Vote},
 };
 
-/// Size of the entries that are sent to another node in one message.
+/// Maximum total size of the entries in one append RPC, unless a single entry is larger.
 const SEND_BYTES: usize = 1 << 20;
 
-/// The part of a group's log that is kept.
+/// The in-memory state of a Raft group's log: its vote, its commit position and all unpurged entries.
 #[derive(Clone, Debug, Default)]
 pub struct InMemoryLog {
     pub vote: Option<Vote>,
     pub committed: Option<LogId>,
-    /// The last entry that was purged.
+    /// The ID of the last purged entry, or `None` if nothing has been purged.
     pub purged: Option<LogId>,
-    /// The entries behind `purged`, without gaps.
+    /// The entries after `purged`, in order and without gaps.
     pub entries: VecDeque<Entry>,
 }
 
@@ -47,7 +47,7 @@ impl InMemoryLog {
         self.entries.back().map(RaftEntry::log_id).or(self.purged)
     }
 
-    /// Whether the log has this entry, or had it last when it was purged.
+    /// Returns whether `log_id` is in the log or is the last purged entry.
     pub fn contains(&self, log_id: LogId) -> bool {
         self.purged == Some(log_id)
             || self.range(&(log_id.index..=log_id.index)).any(|entry| entry.log_id == log_id)
@@ -58,27 +58,27 @@ impl InMemoryLog {
             .any(|entry| matches!(&entry.payload, EntryPayload::Normal(batch) if batch.payload == payload))
     }
 
-    /// Approximate memory of the entries from this index on.
+    /// Returns the approximate memory usage, in bytes, of the entries from `index` onwards.
     pub(crate) fn bytes_from(&self, index: u64) -> usize {
         self.range(&(index..)).map(|entry| size_of::<Entry>() + approximate_bytes(entry)).sum()
     }
 
-    /// Appends the next entry.
+    /// Appends an entry. Panics if its index does not directly follow the last entry.
     pub fn push(&mut self, entry: Entry) {
         if let Some(last) = self.last() {
             let (index, next) = (entry.log_id.index, last.index + 1);
-            assert!(index == next, "entry {index} was appended where entry {next} is due");
+            assert!(index == next, "entry {index} was appended but entry {next} was expected");
         }
         self.entries.push_back(entry);
     }
 
-    /// Drops the entries behind `last`.
+    /// Removes all entries after `last`, or every entry if `last` is `None`.
     pub fn truncate(&mut self, last: Option<LogId>) {
         let keep = last.map_or(0, |last| last.index + 1).saturating_sub(self.first_index());
         self.entries.truncate(usize::try_from(keep).unwrap_or(usize::MAX));
     }
 
-    /// Drops the entries up to `upto`.
+    /// Removes all entries up to and including `upto`.
     pub fn purge(&mut self, upto: LogId) {
         if self.purged.is_some_and(|purged| purged.index >= upto.index) {
             return;
@@ -108,26 +108,37 @@ impl InMemoryLog {
     }
 }
 
-/// A group's log on top of the shared journal. Clones share the same log.
+/// openraft's log storage for one group, backed by the node's shared write-ahead log. Clones share the same
+/// log.
 #[derive(Clone)]
 pub struct GroupLog {
     group: u16,
     log: Arc<Mutex<InMemoryLog>>,
     journal: Arc<dyn Journal>,
     pub(crate) pacing: Pacing,
-    /// The last entry of a lazy append, and that of a prompt one.
-    announced: Arc<Mutex<[Option<LogId>; 2]>>,
+    /// The last entries that the leader has sent with each urgency. They determine whether a flush may be
+    /// deferred.
+    last_received: Arc<Mutex<LastReceived>>,
+}
+
+/// The last entries that a follower has received in lazy and in prompt appends.
+#[derive(Clone, Copy, Default)]
+struct LastReceived {
+    /// The last entry of the latest append whose flush may be deferred.
+    lazy: Option<LogId>,
+    /// The last entry that must be flushed without delay.
+    prompt: Option<LogId>,
 }
 
 impl GroupLog {
-    /// `log` is the group's log as recovered from the journal.
+    /// Creates the log storage of a group from the `log` that was recovered at startup.
     pub fn new(group: u16, log: InMemoryLog, journal: Arc<dyn Journal>) -> Self {
         Self {
             group,
             log: Arc::new(Mutex::new(log)),
             journal,
             pacing: Pacing::default(),
-            announced: Arc::default(),
+            last_received: Arc::default(),
         }
     }
 
@@ -135,16 +146,18 @@ impl GroupLog {
         self.log.lock().expect("no thread panics while it holds the log")
     }
 
-    pub fn inspect<T>(&self, at: impl FnOnce(&InMemoryLog) -> T) -> T {
-        at(&self.log())
+    pub fn inspect<T>(&self, f: impl FnOnce(&InMemoryLog) -> T) -> T {
+        f(&self.log())
     }
 
-    /// The leader has sent an append that ends with `last`, and Raft is about to take it.
+    /// Records whether an incoming append that ends at `last` must be flushed immediately. Call this before
+    /// passing the append to Raft.
     pub(crate) fn announce(&self, last: Option<LogId>, urgency: Urgency) {
-        let [lazy, prompt] = &mut *self.announced.lock().unwrap_or_else(PoisonError::into_inner);
+        let LastReceived { lazy, prompt } =
+            &mut *self.last_received.lock().unwrap_or_else(PoisonError::into_inner);
         match urgency {
             Urgency::Lazy => *lazy = last,
-            // Raft answers in order, so the lazy entries before it cannot wait either.
+            // Raft responds in order, so earlier lazy entries must be flushed as well.
             Urgency::Prompt => {
                 if *lazy > *prompt && last <= *lazy {
                     self.journal.submit_deferred();
@@ -154,8 +167,10 @@ impl GroupLog {
         }
     }
 
-    /// Submits a purge of entries that a durable snapshot covers. Raft purges them later by itself,
-    /// but on a full disk it may be waiting for space, which this purge frees.
+    /// Submits a purge record for entries that a durable snapshot covers, without going through Raft.
+    ///
+    /// Raft would purge them later, but on a full disk it may be blocked waiting for the space that this
+    /// purge frees.
     pub(crate) fn submit_purge(&self, upto: LogId) {
         self.journal.submit(WriteRequest {
             group: self.group,
@@ -164,14 +179,14 @@ impl GroupLog {
         });
     }
 
-    /// Writes a record and waits until it is on the disk.
+    /// Writes a record and waits until it has been flushed to disk.
     async fn write(&self, record: Record) -> io::Result<()> {
-        let (answer, written) = oneshot::channel();
+        let (reply_tx, written) = oneshot::channel();
         self.journal.submit(WriteRequest {
             group: self.group,
             records: vec![record],
             // The caller may have stopped waiting.
-            done: Some(Box::new(move |result| drop(answer.send(result)))),
+            done: Some(Box::new(move |result| drop(reply_tx.send(result)))),
         });
         written
             .await
@@ -198,11 +213,12 @@ impl RaftLogReader<TypeConfig> for GroupLog {
         Ok(self.log().vote)
     }
 
-    /// As many entries as fit into one message, but at least one. None if the first is purged: Raft would
-    /// send the later ones in its place.
+    /// Returns as many entries as fit into one append RPC, and at least one.
+    ///
+    /// Returns no entries if `start` has been purged, because Raft would send the later entries in its place.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let mut bytes = 0;
-        let some = |entry: &&Entry| {
+        let fits = |entry: &&Entry| {
             let first = bytes == 0;
             bytes += approximate_bytes(entry);
             first || bytes <= SEND_BYTES
@@ -211,7 +227,7 @@ impl RaftLogReader<TypeConfig> for GroupLog {
         if start < log.first_index() {
             return Ok(Vec::new());
         }
-        Ok(log.range(&(start..end)).take_while(some).cloned().collect())
+        Ok(log.range(&(start..end)).take_while(fits).cloned().collect())
     }
 }
 
@@ -259,7 +275,8 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<_> = entries.into_iter().collect();
-        let [lazy, prompt] = *self.announced.lock().unwrap_or_else(PoisonError::into_inner);
+        let LastReceived { lazy, prompt } =
+            *self.last_received.lock().unwrap_or_else(PoisonError::into_inner);
         let is_lazy = entries.iter().all(|entry| prompt < Some(entry.log_id) && Some(entry.log_id) <= lazy);
         self.pacing.appended(&entries);
         let mut log = self.log();
@@ -275,7 +292,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
                 })
                 .map(Record::Vote),
         );
-        // The lock is held, so that the journal receives the entries in the same order.
+        // The log's lock is still held, so that the journal receives the entries in log order.
         self.journal.defer(WriteRequest {
             group: self.group,
             records: records.collect(),
@@ -292,7 +309,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
             let mut log = self.log();
             let end = log.last().map(|last| last.index);
             if last.map(|last| last.index) >= end {
-                // No entry is behind it.
+                // There are no entries after `last`.
                 return Ok(());
             }
             log.truncate(last);
@@ -302,7 +319,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         self.log().purge(upto);
-        // Not waited for: nobody depends on the purge, and on a full disk it would block.
+        // Do not wait for the write: nothing depends on it, and it would block on a full disk.
         self.submit_purge(upto);
         Ok(())
     }

@@ -1,11 +1,13 @@
 //! Decides when the leader of a group sends heartbeats.
 //!
-//! - While entries are written or a member does not answer: at every beat.
-//! - Otherwise the group is *quiet*, and gets just enough to keep its lease. So the next entry need not wait, and a
-//!   lost leader is replaced after the election timeout.
-//! - A leader that has lost the majority, and still reaches one of its members, would keep that one from electing
-//!   another leader. So it is silent half of the time. openraft's `quorum_loss_probe_interval` does that as soon as
-//!   the lease has lapsed, for which one late heartbeat of a quiet group is enough.
+//! - While entries are being written or a member is unresponsive, the leader sends a heartbeat every
+//!   `HEARTBEAT_INTERVAL`.
+//! - Otherwise the group is *idle*, and the leader sends just enough heartbeats to keep its lease. The next
+//!   entry then does not have to wait, and a lost leader is replaced after the election timeout.
+//! - A leader that has lost its quorum but still reaches one voter would keep that voter from electing a new
+//!   leader. Such a leader therefore pauses its heartbeats half of the time. openraft's
+//!   `quorum_loss_probe_interval` is not suitable: it pauses as soon as the lease expires, which a single
+//!   late heartbeat of an idle group can cause.
 
 use std::time::Duration;
 
@@ -13,25 +15,35 @@ use openraft::RaftMetrics;
 
 use crate::{runtime::Instant, types::TypeConfig};
 
+/// Interval between the heartbeats of a busy group.
 pub(crate) const BEAT: Duration = Duration::from_millis(100);
-/// One beat less than the lease. A group whose answers take longer than a beat never becomes quiet.
+/// Interval between the heartbeats of an idle group. It is one `HEARTBEAT_INTERVAL` shorter than the leader's
+/// lease.
+///
+/// A group never becomes idle if responses take longer than `HEARTBEAT_INTERVAL`.
 pub(crate) const QUIET_BEAT: Duration = Duration::from_millis(400);
-/// Time without a new entry or a missing answer after which a group is quiet.
+/// How long a group must have no new entries and no missed responses before it counts as idle.
 pub(crate) const QUIET_AFTER: Duration = Duration::from_secs(2);
-/// Heartbeats without the answer of a majority after which a leader falls silent. They are counted, not timed: a
-/// leader that stood still has not asked.
+/// Number of heartbeats without a response from a quorum after which a leader pauses its heartbeats.
+///
+/// This is a count and not a duration, because a leader whose process was stalled has not sent any
+/// heartbeats.
 const UNCONFIRMED_LIMIT: u32 = 4;
-/// As long as a follower may wait before it stands for election.
+/// Number of heartbeats that a leader without a quorum skips. The pause covers a follower's longest wait
+/// before an election.
 const SILENT_BEATS: u32 = 10;
 
-/// A leader's view of its group. Times are those at which the answered messages were sent.
+/// A leader's view of replication in its group. Each timestamp is the time at which the acknowledged request
+/// was sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Progress {
     term: u64,
     last_index: Option<u64>,
     is_sole_voter: bool,
     majority_answered: Option<Instant>,
-    /// `None` if there are no other members.
+    /// The send time of the last request that the slowest follower acknowledged.
+    ///
+    /// `None` if there are no followers, and `Some(None)` if a follower has never responded.
     slowest_answered: Option<Option<Instant>>,
 }
 
@@ -48,7 +60,7 @@ impl From<&RaftMetrics<TypeConfig>> for Progress {
     }
 }
 
-/// The next beats, which are the same for all groups of a node.
+/// The next heartbeat times for busy and for idle groups. All groups of a node share these times.
 #[derive(Clone, Copy)]
 pub(crate) struct NextBeats {
     pub(crate) beat: Instant,
@@ -59,11 +71,11 @@ pub(crate) struct Heartbeats {
     before: Option<Progress>,
     next_beat: Instant,
     sent_at: Option<Instant>,
-    /// The quiet beat that follows the last heartbeat.
+    /// When the next heartbeat is due if the group is idle.
     due_at: Instant,
     busy_at: Instant,
     is_quiet: bool,
-    /// Beats since a majority last answered.
+    /// Number of heartbeat intervals since a quorum last responded.
     unconfirmed: u32,
 }
 
@@ -93,9 +105,9 @@ impl Heartbeats {
         beyond.is_some_and(|beats| (beats / SILENT_BEATS).is_multiple_of(2))
     }
 
-    /// Whether to send a heartbeat now.
+    /// Updates the schedule with the group's progress, and returns whether a heartbeat should be sent now.
     pub(crate) fn beat(&mut self, progress: Progress, now: Instant, next: NextBeats) -> bool {
-        // The timer also looks between two beats, for other groups.
+        // The timer may also fire between two heartbeats, on behalf of other groups.
         if now < self.next_beat {
             return false;
         }
@@ -114,7 +126,8 @@ impl Heartbeats {
         if !is_due || self.is_silent() {
             return false;
         }
-        (self.sent_at, self.due_at) = (Some(now), next.quiet_beat);
+        self.sent_at = Some(now);
+        self.due_at = next.quiet_beat;
         true
     }
 }
@@ -125,8 +138,14 @@ mod tests {
 
     use super::*;
 
-    /// Plays one beat for each letter: `a` all answer, `m` only a majority does, `-` no majority does, `w` an entry
-    /// is written and all answer, `z` the leader stands still. Returns `!` for each heartbeat.
+    /// Simulates an idle group for one heartbeat interval per character. Returns `!` for each interval with a
+    /// heartbeat, and `.` otherwise.
+    ///
+    /// - `a`: all members respond.
+    /// - `m`: only a majority responds.
+    /// - `-`: no majority responds.
+    /// - `w`: an entry is written, and all members respond.
+    /// - `z`: the leader's process is stalled.
     fn heartbeats_of_quiet_group(beats: &str) -> String {
         const BEFORE: usize = 40;
         let origin = Instant::now();
@@ -166,7 +185,7 @@ mod tests {
             ["a lost member", "mmmmmmmmmmmmmmmmmmmmmmmmmmmmm", "!!!!!!!!!!!!!!!!!!!!!!!!!!!!!"],
             ["a lost majority", "-----------------------------", "!!!!..........!!!!!!!!!!....."],
             ["a majority that returns", "--------aaaaaaaaaaaaaaaaaaaaa", "!!!!..........!!!!!!!!!!!!!!!"],
-            ["a leader that stood still", "azzzzzzaaaaa", "!......!!..."],
+            ["a stalled leader", "azzzzzzaaaaa", "!......!!..."],
         ] {
             assert_eq!(heartbeats_of_quiet_group(beats), expected, "{what}");
         }

@@ -1,10 +1,10 @@
-//! The thread that writes the write-ahead log. All records that the groups of a node submit during
-//! one sync become the next batch, written with a single sync.
+//! The thread that writes the write-ahead log, using group commit. All records that a node's groups submit
+//! during one fsync form the next batch, which is written with a single fsync.
 //!
-//! Requests are written in the order of submission. The writer waits while the disk is full, as it
-//! does for a slow one: a vote or an entry that Raft has handed over cannot be withdrawn, and the
-//! other nodes continue meanwhile. Only purges of entries that a snapshot covers may overtake
-//! waiting requests, since they free space.
+//! Requests are written in the order of submission. If the disk is full, the writer waits, as it does for a
+//! slow disk: a vote or an entry that Raft has submitted cannot be withdrawn, and the other nodes continue
+//! meanwhile. Only purges of entries that a snapshot covers may overtake waiting requests, because they free
+//! space.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -34,49 +34,50 @@ use crate::{
     types::LogId,
 };
 
-/// Size at which a batch is written.
+/// Batch size at which the writer stops adding queued requests to the batch.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// Delay between checks for free space while the disk is full.
+/// Interval between checks for free space while the disk is full.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Shortest time between two checks whether the disk is nearly full.
+/// Minimum interval between checks for low disk space.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Idle time after which the writer marks the log's end and writes records that needed no sync of
-/// their own.
+/// Idle time after which the writer flushes pending commit positions and writes an end-of-log marker.
 const MARK_AFTER_IDLE: Duration = Duration::from_millis(200);
 
-/// Records that a group wants written.
+/// A request to write records of one Raft group to the write-ahead log.
 pub struct WriteRequest {
     pub group: u16,
     pub records: Vec<Record>,
-    /// Called when all records are on the disk, or cannot be written. `None` if nobody depends on
-    /// them: they are written together with the next records.
+    /// Callback that is invoked when all records have been flushed, or the write has failed. `None` if no
+    /// caller waits for the write.
     pub done: Option<OnWritten>,
 }
 
 pub type OnWritten = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// Accepts write requests, in order.
+/// An ordered queue of writes to the write-ahead log.
 pub trait Journal: Send + Sync {
     fn submit(&self, request: WriteRequest);
 
-    /// The request waits for the next one that is submitted, or for [`Self::submit_deferred`]. It wakes no thread.
+    /// Queues a request without waking the writer thread. The request is written after the next call to
+    /// [`Self::submit`] or [`Self::submit_deferred`].
     fn defer(&self, request: WriteRequest);
 
     fn submit_deferred(&self);
 }
 
-/// State of the disk, shared by the writer with the rest of the node.
+/// The state of the disk, which the writer thread shares with the rest of the node.
 #[derive(Debug)]
 pub struct DiskHealth {
-    /// Start of the running write in monotonic milliseconds, plus 1; 0 if none is running.
+    /// Start time of the write in progress, in monotonic milliseconds plus 1. Zero if no write is in
+    /// progress.
     busy_since: AtomicU64,
     full: AtomicBool,
     short_of_space: AtomicBool,
     bytes: AtomicU64,
-    /// The group whose missing snapshot keeps the oldest segment, plus 1; 0 if there is none.
+    /// ID of the group that prevents deleting the oldest log file, plus 1. Zero if there is no such group.
     compaction_blocked_by: AtomicU64,
 }
 
@@ -101,27 +102,28 @@ impl DiskHealth {
         );
     }
 
-    /// Start of the running write, by the monotonic clock.
+    /// Returns the start time of the write in progress, in monotonic milliseconds, or `None` if there is
+    /// none.
     pub fn busy_since_ms(&self) -> Option<u64> {
         self.busy_since.load(Ordering::Relaxed).checked_sub(1)
     }
 
-    /// The disk has no space for the waiting records.
+    /// Returns whether writes are blocked because the disk is full.
     pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed)
     }
 
-    /// The disk will be full soon.
+    /// Returns whether the disk is nearly full.
     pub fn is_short_of_space(&self) -> bool {
         self.short_of_space.load(Ordering::Relaxed)
     }
 
-    /// Size of the log's files.
+    /// Returns the total size of the write-ahead log's files, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// The group that has to take a snapshot before old files can be deleted.
+    /// Returns the group that must take a snapshot before old log files can be deleted, if any.
     pub fn compaction_blocked_by(&self) -> Option<u16> {
         self.compaction_blocked_by
             .load(Ordering::Relaxed)
@@ -130,19 +132,19 @@ impl DiskHealth {
     }
 }
 
-/// The write-ahead log, with the lock of its data directory.
+/// The write-ahead log, together with the lock on its data directory.
 pub struct LockedWal {
     pub wal: Wal,
     pub lock: Box<dyn DirectoryLock>,
 }
 
-/// Handle of the writer thread. Dropping it ends the thread after all submitted requests are
+/// A handle to the writer thread. Dropping it stops the thread after all submitted requests have been
 /// written.
 pub struct JournalWriter {
     queue: Option<UnboundedSender<Vec<WriteRequest>>>,
     deferred: Mutex<Vec<WriteRequest>>,
     disk_health: Arc<DiskHealth>,
-    /// Waits for the thread when dropped.
+    /// A guard that joins the writer thread when it is dropped.
     writer: Option<Box<dyn Send + Sync>>,
 }
 
@@ -170,7 +172,7 @@ impl JournalWriter {
             if let Err(reason) = writer.run().await {
                 on_fatal(&reason);
             }
-            // The process owns the data directory for as long as it writes.
+            // Hold the lock on the data directory until the last write has finished.
             drop(lock);
         };
         let writer = threads.run_writer(writing.boxed())?;
@@ -197,8 +199,8 @@ impl Journal for JournalWriter {
     }
 
     fn submit_deferred(&self) {
-        let queue = self.queue.as_ref().expect("taken when dropped only");
-        // All at once, so that they share a flush.
+        let queue = self.queue.as_ref().expect("the queue is only closed on drop");
+        // Send the requests as one message, so that they share an fsync.
         let mut deferred = self.deferred();
         if !deferred.is_empty()
             && let Err(mpsc::error::SendError(requests)) = queue.send(std::mem::take(&mut *deferred))
@@ -219,10 +221,10 @@ impl Drop for JournalWriter {
     }
 }
 
-/// Submitted requests, in order.
+/// The writer's FIFO queue of submitted write requests.
 struct WriteQueue {
     receiver: UnboundedReceiver<Vec<WriteRequest>>,
-    /// Requests that were received ahead of their turn.
+    /// Requests that have been received from the channel but not yet processed.
     peeked: VecDeque<WriteRequest>,
 }
 
@@ -239,7 +241,7 @@ impl WriteQueue {
         self.peeked.pop_front()
     }
 
-    /// All waiting requests. They stay in the queue.
+    /// Returns all waiting requests without removing them from the queue.
     fn peek_all(&mut self) -> &VecDeque<WriteRequest> {
         self.peeked.extend(std::iter::from_fn(|| self.receiver.try_recv().ok()).flatten());
         &self.peeked
@@ -252,20 +254,22 @@ struct Writer {
     clock: Arc<dyn Clock>,
     disk_health: Arc<DiskHealth>,
     batch: Batch,
-    /// Committed positions that are not written yet. They only save work after a restart.
+    /// Each group's commit position that has not been written yet. Commit positions only speed up restarts,
+    /// so writing them can wait.
     committed: BTreeMap<u16, LogId>,
-    /// Records were written after the last end mark.
+    /// Whether records have been written since the last end-of-log marker.
     needs_mark: bool,
-    /// By the monotonic clock.
+    /// When free disk space is checked next, on the monotonic clock.
     next_space_check: Duration,
 }
 
 impl Writer {
-    /// Runs until the queue is closed.
+    /// Writes requests in batches until the queue is closed or a write fails.
     async fn run(mut self) -> Result<(), String> {
         loop {
             self.check_space();
-            // A snapshot frees space without a write of this thread.
+            // Keep polling while space is low, because a snapshot can free space without a write by this
+            // thread.
             let is_idle =
                 !self.needs_mark && self.committed.is_empty() && !self.disk_health.is_short_of_space();
             let first = if is_idle {
@@ -290,7 +294,7 @@ impl Writer {
             return;
         }
         self.next_space_check = now + SPACE_CHECK_INTERVAL;
-        // A disk that fails is reported by the next write.
+        // If the disk has failed, the next write reports the error.
         let Ok(is_short) = self.wal.is_short_of_space() else { return };
         match (self.disk_health.short_of_space.swap(is_short, Ordering::Relaxed), is_short) {
             (false, true) => tracing::warn!(
@@ -301,14 +305,14 @@ impl Writer {
         }
     }
 
-    /// Writes this request and those that wait behind it, with one sync.
+    /// Writes `first` and the requests queued after it as one batch, with a single fsync.
     async fn write_batch(&mut self, first: WriteRequest) -> Result<(), String> {
         self.batch.clear();
         let mut done = Vec::new();
         let mut purged = BTreeMap::new();
         let mut truncated = BTreeSet::new();
         let mut next = Some(first);
-        let mut only_votes = true;
+        let mut only_votes_and_purges = true;
         while let Some(WriteRequest { group, records, done: on_done }) = next {
             for record in &records {
                 match record {
@@ -322,21 +326,21 @@ impl Writer {
                     }
                     _ => {}
                 }
-                only_votes &= matches!(record, Record::Vote(_) | Record::Purge(_));
+                only_votes_and_purges &= matches!(record, Record::Vote(_) | Record::Purge(_));
                 record.write(group, &mut self.batch);
             }
             done.extend(on_done);
             next = if self.batch.len() < BATCH_BYTES { self.queue.try_next() } else { None };
         }
         if self.batch.is_empty() {
-            // Only committed positions, which nobody waits for.
+            // The requests contained only commit positions, which need not be flushed.
             done.into_iter().for_each(|done| done(Ok(())));
             return Ok(());
         }
         for (group, log_id) in std::mem::take(&mut self.committed) {
             Record::Committed(log_id).write(group, &mut self.batch);
         }
-        let space = if only_votes { Space::Reserved } else { Space::Ordinary };
+        let space = if only_votes_and_purges { Space::Reserved } else { Space::Ordinary };
         match self.write(space, &truncated, &purged).await.and_then(|()| self.release(&purged)) {
             Ok(()) => {
                 self.needs_mark = true;
@@ -352,8 +356,9 @@ impl Writer {
         }
     }
 
-    /// Writes the batch, and waits for as long as the disk has no space. The batch truncates the
-    /// logs of the groups in `truncated` and purges those in `purged`.
+    /// Appends the current batch to the write-ahead log, retrying for as long as the disk is full.
+    ///
+    /// `truncated` and `purged` list the groups whose logs the batch truncates or purges.
     async fn write(
         &mut self,
         space: Space,
@@ -391,9 +396,10 @@ impl Writer {
         written
     }
 
-    /// Writes purges ahead of their turn: if the log itself filled the disk, nothing else frees
-    /// space. Covers only entries that are on the disk already, and skips groups with a pending
-    /// truncation, since their entries may still change.
+    /// Writes queued purges out of order to free space on a full disk.
+    ///
+    /// If the log itself filled the disk, nothing else frees space. Only entries that are already on disk are
+    /// purged. Groups with a pending truncation are skipped, because their entries may still change.
     fn purge_early(
         &mut self,
         mut truncated: BTreeSet<u16>,
@@ -437,14 +443,15 @@ impl Writer {
         purged.iter().try_for_each(|(group, upto)| self.wal.compact(*group, wal_index(upto.index)))
     }
 
-    /// Called when no request has arrived for a while.
+    /// Writes the pending commit positions and an end-of-log marker. Called when the writer has been idle for
+    /// a while.
     fn flush_idle(&mut self) -> Result<(), String> {
         self.batch.clear();
         for (group, log_id) in std::mem::take(&mut self.committed) {
             Record::Committed(log_id).write(group, &mut self.batch);
         }
         self.needs_mark = false;
-        // Neither write is worth waiting for a full disk.
+        // Both writes are optional, so they are skipped if the disk is full.
         for result in [self.wal.append(&mut self.batch, Space::Ordinary), self.wal.mark()] {
             if let Err(AppendError::Fatal(error)) = result {
                 return Err(error.to_string());
@@ -455,7 +462,7 @@ impl Writer {
     }
 }
 
-/// Keeps the newest purge of each group.
+/// Adds a purge to `purges`, keeping only the highest log ID for each group.
 fn note_purge(purges: &mut BTreeMap<u16, LogId>, group: u16, upto: LogId) {
     let newest = purges.entry(group).or_insert(upto);
     *newest = (*newest).max(upto);

@@ -1,4 +1,4 @@
-//! Records the elections of this node in the leader history of each shard.
+//! Records the elections that this node wins in each shard's leader history.
 
 use std::sync::Arc;
 
@@ -7,20 +7,20 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::{group::Group, node::Node};
 
-/// Records each election of this node, as long as its groups run.
+/// Records each election that this node wins. Runs until the node's Raft groups stop.
 pub(crate) async fn record_leader_changes(node: Arc<Node>) {
     join_all(node.groups.iter().map(|group| record_changes_in(&node, group))).await;
 }
 
 async fn record_changes_in(node: &Node, group: &Group) {
     let mut metrics = group.raft.server_metrics();
-    let mut led = false;
+    let mut was_leader = false;
     loop {
-        let leads = metrics.borrow_and_update().current_leader == Some(node.me.0);
-        if leads && !led {
+        let is_leader = metrics.borrow_and_update().current_leader == Some(node.me.0);
+        if is_leader && !was_leader {
             group.leader_history.record_election(node.now(), node.settings.clock.now_ms());
         }
-        led = leads;
+        was_leader = is_leader;
         if metrics.changed().await.is_err() {
             return;
         }

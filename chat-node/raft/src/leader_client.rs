@@ -1,4 +1,4 @@
-//! Sends requests to the leader of a group, whichever member that is.
+//! Sends requests to the current leader of a group, following redirects and retrying.
 
 use std::time::Duration;
 
@@ -12,17 +12,21 @@ use crate::{
     node::Node,
 };
 
-/// How long an append looks for a leader that accepts it. After that its outcome is reported as
-/// unknown, and it is sent again.
+/// How long to retry an append until a leader accepts it. After this timeout, the outcome is reported as
+/// unknown, and the caller sends the append again.
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Range of the pause before the same leader is asked again. A new one refuses until a majority has answered it.
+/// Initial backoff before a request to the same leader is retried. A new leader rejects requests until a
+/// quorum has acknowledged it.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(10);
-/// Time for another node to answer; longer than that node itself waits for a majority.
+/// Timeout for one request to a remote leader. It is longer than the leader's own timeout for reaching a
+/// quorum.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_200);
 
-/// Sends a request to the leader of a group, which may be this node. Reports a full disk only if no
-/// member with a healthy disk has taken over, and no earlier attempt may have succeeded.
+/// Sends a request to the shard's leader, which may be this node, and retries until `timeout` expires.
+///
+/// A `DiskFull` rejection is returned only if no other member takes over and no earlier attempt can have
+/// succeeded.
 pub(crate) async fn ask_leader(
     node: &Node,
     shard: ShardId,
@@ -31,13 +35,13 @@ pub(crate) async fn ask_leader(
 ) -> Result<Answer, String> {
     let group = node.group(shard).ok_or_else(|| format!("there is no shard {shard} in this room"))?;
     let deadline = Instant::now() + timeout;
-    let mut hint = None;
-    let mut pause = FIRST_PAUSE;
+    let mut redirect = None;
+    let mut backoff = FIRST_PAUSE;
     let mut in_doubt = false;
-    let mut last_error = format!("shard {shard} has no leader: most of its voters cannot be reached");
+    let mut last_error = format!("shard {shard} has no leader: a majority of its voters is unreachable");
     loop {
         let known = group.leader();
-        let leader = hint.take().or(known);
+        let leader = redirect.take().or(known);
         let answer = match leader {
             None => None,
             Some(leader) if leader == node.me.0 => Some(node.handle_request(node.me, request()).await),
@@ -49,18 +53,21 @@ pub(crate) async fn ask_leader(
                     answered = call => match answered {
                         Ok(bytes) => Some(decode(&bytes)?),
                         Err(error) => {
-                            last_error = format!("the leader of shard {shard} does not answer: {error}");
+                            last_error = format!("the leader of shard {shard} did not respond: {error}");
                             None
                         }
                     },
-                    // A frozen leader does not answer for long; its successor answers at once.
+                    // Stop waiting for a frozen leader as soon as it has a successor.
                     () = group.wait_for_other_leader(Some(leader)) => None,
                 }
             }
         };
         match answer {
-            Some(Answer::NotLeader(other)) => hint = other.filter(|other| Some(*other) != leader),
-            Some(Answer::Failed(reason)) => (in_doubt, last_error) = (true, reason),
+            Some(Answer::NotLeader(other)) => redirect = other.filter(|other| Some(*other) != leader),
+            Some(Answer::Failed(reason)) => {
+                in_doubt = true;
+                last_error = reason;
+            }
             Some(Answer::Refused(Refusal::DiskFull)) => {
                 let voters = group.metrics().membership_config.membership().voter_ids().count();
                 let another = group.wait_for_other_leader(leader);
@@ -78,17 +85,17 @@ pub(crate) async fn ask_leader(
         if Instant::now() >= deadline {
             return Err(last_error);
         }
-        let has_changed = time::timeout(pause, group.wait_for_other_leader(known)).await.is_ok();
-        pause = if has_changed { FIRST_PAUSE } else { LONGEST_PAUSE.min(2 * pause) };
+        let has_changed = time::timeout(backoff, group.wait_for_other_leader(known)).await.is_ok();
+        backoff = if has_changed { FIRST_PAUSE } else { LONGEST_PAUSE.min(2 * backoff) };
     }
 }
 
-/// Waits until everything that every group has committed up to now is applied on this node.
+/// Waits until this node has applied all entries that each group has committed so far.
 pub(crate) async fn catch_up(node: &Node) -> Result<(), String> {
     for (shard, group) in node.shards().zip(&node.groups) {
         let next = match ask_leader(node, shard, || Request::Committed(shard.0), APPEND_TIMEOUT).await? {
             Answer::Committed(next) => next,
-            other => return Err(format!("unexpected answer: {other:?}")),
+            other => return Err(format!("unexpected response: {other:?}")),
         };
         let mut metrics = group.raft.metrics();
         let applied = async {
@@ -106,7 +113,7 @@ pub(crate) async fn catch_up(node: &Node) -> Result<(), String> {
     Ok(())
 }
 
-/// Asks the directory's leader to remove a member from the room.
+/// Asks the leader of the directory shard to remove a member from the room.
 pub(crate) async fn remove_member(node: &Node, member: u64) -> Result<AdminOutcome, AdminError> {
     match ask_leader(node, ShardId::DIRECTORY, || Request::RemoveMember(member), APPEND_TIMEOUT).await {
         Ok(Answer::Done) => Ok(AdminOutcome::Accepted),
@@ -115,7 +122,7 @@ pub(crate) async fn remove_member(node: &Node, member: u64) -> Result<AdminOutco
         Ok(Answer::Refused(Refusal::NoSuchMember)) => {
             Err(AdminError::NoSuchMember(format!("there is no member {member:016x} in this room")))
         }
-        Ok(other) => Err(AdminError::Failed(format!("unexpected answer: {other:?}"))),
+        Ok(other) => Err(AdminError::Failed(format!("unexpected response: {other:?}"))),
         Err(reason) => Err(AdminError::Failed(reason)),
     }
 }

@@ -1,4 +1,4 @@
-//! Tracks the leaders of a shard, and how long it was without one when this node took over.
+//! Tracks a shard's last leader, to measure how long the shard was leaderless before this node took over.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -9,20 +9,22 @@ use contract::status::Failover;
 
 use crate::admin::hex;
 
-/// A node that was asked to take over leads within this time, or not because of that request.
+/// Maximum time between a leadership transfer request and an election for the election to count as that
+/// transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// This node's knowledge of a shard's leaders.
+/// Tracks the leader changes of one shard, to report how long the last failover took.
 #[derive(Default)]
 pub(crate) struct LeaderHistory(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// The last known leader, and when it was last heard from.
+    /// The member ID of the last known leader, and the monotonic time of its last message.
     last_leader: Option<(u64, Duration)>,
-    /// When that leader asked this node to take over.
+    /// The monotonic time at which a leader last asked this node to take over the leadership.
     transfer_requested: Option<Duration>,
-    /// The failover that made this node the leader; `None` if the leadership was transferred.
+    /// The failover that made this node the leader. `None` if the leadership was transferred, or there was no
+    /// previous leader.
     failover: Option<Failover>,
 }
 
@@ -39,14 +41,16 @@ impl LeaderHistory {
         self.state().transfer_requested = Some(now);
     }
 
-    /// Whether this node was asked to take over a moment ago, and may be about to.
+    /// Returns whether this node was recently asked to take over the leadership, and so may be about to
+    /// become leader.
     pub(crate) fn is_taking_over(&self, now: Duration) -> bool {
         self.state()
             .transfer_requested
             .is_some_and(|transfer_requested| now.saturating_sub(transfer_requested) < TRANSFER_TIMEOUT)
     }
 
-    /// Records that this node was elected.
+    /// Records that this node was elected leader. `now` is the monotonic time, and `now_ms` the Unix time in
+    /// milliseconds.
     pub(crate) fn record_election(&self, now: Duration, now_ms: u64) {
         let is_taking_over = self.is_taking_over(now);
         let mut state = self.state();

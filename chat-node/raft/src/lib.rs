@@ -1,40 +1,38 @@
-//! A log that the nodes of a room replicate themselves. Each shard is a Raft group; all groups of a
-//! node share one write-ahead log and one connection to each other node.
+//! A log that the chat nodes of a room replicate with Raft. Each shard is a Raft group. All groups of a node
+//! share one write-ahead log and one connection to each peer.
 //!
-//! From the bottom up, each module importing only from those before it:
-//! - Types: [`runtime`] and [`types`] configure Raft, [`threads`] is where blocking disk work runs.
-//!   [`admin`] has the types of the admin API, [`messages`] the requests and answers between nodes,
-//!   and [`wire`] those of Raft among them.
-//!   [`placement`] computes which members should vote in a group.
-//! - Storage: [`record`] encodes Raft's entries, [`journal`] is the thread that writes them.
-//!   [`group_log`] and [`state_machine`] are a group's storage as Raft sees it. [`data_dir`] reads
-//!   all of it at startup.
-//! - Network: [`peers`] are the connections between nodes. [`snapshot_transfer`] and [`network`]
-//!   carry Raft's own messages, and [`pacing`] decides when.
-//! - Node: [`live_members`] tracks which members are alive, `leader_history` how long a shard was
-//!   without a leader, `unsafe_recovery_state` whether an unsafe recovery is possible or requested.
-//!   [`node`] holds all of that and a [`group`] for each shard, [`request_handler`] answers the other nodes.
+//! The modules are listed from the bottom up. Each imports only from the modules before it.
+//! - Types: [`runtime`] and [`types`] configure openraft, and [`threads`] runs blocking disk work. [`admin`]
+//!   defines the types of the admin API, [`messages`] the requests and responses between nodes, and [`wire`]
+//!   the wire format of Raft's RPCs. [`placement`] computes which members should vote in a group.
+//! - Storage: [`record`] encodes Raft's entries, and [`journal`] is the thread that writes them.
+//!   [`group_log`] and [`state_machine`] implement openraft's storage traits. [`data_dir`] recovers the
+//!   stored data at startup.
+//! - Network: [`peers`] manages the connections between nodes. [`snapshot_transfer`] and [`network`] send
+//!   Raft's RPCs, and [`pacing`] decides when appends are sent.
+//! - Node: [`live_members`] tracks which members are alive, `leader_history` measures failovers, and
+//!   `unsafe_recovery_state` tracks whether an unsafe recovery is possible or requested. [`node`] holds this
+//!   state and a [`group`] for each shard. [`request_handler`] handles the requests of peers.
 //! - Leader client: `leader_client` sends requests to the leader of a group.
-//! - Tasks: `timer` drives all groups, at the pace that `heartbeats` decides. `purge` shortens their logs.
-//!   [`voter_rebalancing`] changes the voters of a group to those of its placement.
-//!   [`fast_election`] replaces a leader whose process died, `leader_changes` records elections,
-//!   `room_clock` compares the clocks of the members,
-//!   `acknowledged` keeps a member that forgot entries from voting.
-//!   [`split_history`] decides which members store the history of a shard, and lets them read each other's.
-//!   [`unsafe_recovery`] continues a room after most disks of a shard are lost.
-//! - Interface: [`store`] is what the rest of the program appends to and reads from, [`control`]
-//!   serves admin requests and the status. [`open`] turns a data directory into a running member of
-//!   a room.
+//! - Tasks: `timer` drives all groups, and `heartbeats` decides when a leader sends heartbeats. `purge`
+//!   compacts the logs. [`voter_rebalancing`] moves the voters of a group towards its placement.
+//!   [`fast_election`] replaces a leader whose process died, and `leader_changes` records elections.
+//!   `room_clock` compares the clocks of the members. `acknowledged` restricts the votes of a member that
+//!   lost acknowledged entries. [`split_history`] decides which members store the history of a shard, and
+//!   lets members read history from each other. [`unsafe_recovery`] continues a room after most disks of a
+//!   shard are lost.
+//! - Interface: [`store`] is what the rest of the chat node appends to and reads from. [`control`] serves
+//!   admin requests and the status. [`open`] turns a data directory into a running member of a room.
 //!
-//! To the rest of the program this is one more shared store, like Valkey: [`chat_log::shared`] runs
-//! it, so the append pipeline, retries and the delivery to workers are the same code.
+//! To the rest of the chat node, this crate is another shared store, like Valkey. [`chat_log::shared`] runs
+//! it, so the append pipeline, retries and the delivery to workers use the same code.
 //!
-//! A member leaves the room in this order:
-//! 1. The directory's leader marks it as leaving.
-//! 2. The leaders of all groups give its votes to other members.
-//! 3. Once these changes are committed, the node moves its clients to other nodes and ends. Until
-//!    then the other members may need its vote.
-//! 4. The groups remove it, the directory last. If the node starts again, it learns that it was
+//! A member leaves the room in these steps:
+//! 1. The leader of the directory shard marks the member as leaving.
+//! 2. The leaders of all groups replace the member as a voter.
+//! 3. Once these changes are committed, the node moves its clients to other nodes and exits. Until then, the
+//!    other members may need its vote.
+//! 4. The groups remove the member, the directory shard last. If the node starts again, it learns that it was
 //!    removed, deletes its data, and joins as a new member.
 
 mod acknowledged;

@@ -1,5 +1,5 @@
-//! Tracks which members are alive: they send heartbeats to the directory's leader, which judges
-//! them by its own clock. That leader also runs the room's background jobs.
+//! Tracks which members are alive. Members send heartbeats to the leader of the directory shard, which
+//! measures timeouts with its own clock. That leader also runs the room's background jobs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,16 +15,16 @@ use crate::messages;
 pub struct MemberFailureDetector {
     leads: bool,
     heartbeats: BTreeMap<Incarnation, u64>,
-    /// The current incarnation of each member.
+    /// The current incarnation (process run) of each member, by member ID.
     incarnations: BTreeMap<u64, Incarnation>,
     last_heard: BTreeMap<u64, Duration>,
     failure_detector: FailureDetector,
-    /// The latest result, of this node or received from the leader.
+    /// The latest known set of live members, computed by this node or received from the leader.
     known: messages::LiveMembers,
 }
 
 impl MemberFailureDetector {
-    /// Takes over the leader's result. This node does not lead.
+    /// Stores the live members that the leader reported, and marks this node as a follower.
     pub fn follow_leader(&mut self, live_members: messages::LiveMembers) {
         self.known = live_members;
         self.leads = false;
@@ -34,7 +34,7 @@ impl MemberFailureDetector {
         &self.known
     }
 
-    /// Records a heartbeat or another request of a member. Called while this node leads.
+    /// Records that a heartbeat or another request arrived from `member`. Only called on the leader.
     pub fn record_heartbeat(&mut self, member: u64, incarnation: Option<Incarnation>, now: Duration) {
         self.start_leading(now);
         self.last_heard.insert(member, now);
@@ -48,22 +48,23 @@ impl MemberFailureDetector {
         *self.heartbeats.entry(incarnation).or_default() += 1;
     }
 
-    /// Removes an incarnation that has shut down cleanly.
+    /// Removes an incarnation (one run of a node's process) that has shut down cleanly.
     pub fn remove_incarnation(&mut self, incarnation: Incarnation, now: Duration) {
         self.start_leading(now);
         self.heartbeats.remove(&incarnation);
         self.incarnations.retain(|_, of| *of != incarnation);
     }
 
-    /// Determines which members are alive. Called about as often as heartbeats arrive.
+    /// Expires members whose heartbeats have timed out, and returns the live members. Should be called about
+    /// once per heartbeat interval.
     pub fn evaluate(&mut self, now: Duration) -> messages::LiveMembers {
         self.start_leading(now);
         let alive = self.failure_detector.observe(&self.heartbeats, now);
         for gone in self.failure_detector.expired(now) {
             self.heartbeats.remove(&gone);
         }
-        let lately = |at: &Duration| now.saturating_sub(*at) < FAILURE_TIMEOUT;
-        self.last_heard.retain(|_, at| lately(at));
+        let is_recent = |at: &Duration| now.saturating_sub(*at) < FAILURE_TIMEOUT;
+        self.last_heard.retain(|_, at| is_recent(at));
         self.known = messages::LiveMembers {
             incarnations: self
                 .incarnations
@@ -76,8 +77,8 @@ impl MemberFailureDetector {
         self.known.clone()
     }
 
-    /// Restarts all timeouts when this node becomes the leader, as if it had just heard from every
-    /// live member.
+    /// Resets all failure timeouts if this node has just become the leader, as if every live member had just
+    /// sent a heartbeat.
     fn start_leading(&mut self, now: Duration) {
         if self.leads {
             return;
@@ -91,7 +92,7 @@ impl MemberFailureDetector {
     }
 }
 
-/// The live incarnations, in the form that the shared log expects.
+/// Returns the incarnation (process run) of each live member.
 pub fn alive(live_members: &messages::LiveMembers) -> BTreeSet<Incarnation> {
     live_members.incarnations.values().copied().collect()
 }

@@ -1,5 +1,5 @@
-//! Requests and answers between nodes, encoded with postcard, which writes no field names. Their
-//! version is part of a connection's hello.
+//! Requests and responses between chat nodes. They are encoded with postcard, which is positional and writes
+//! no field names. The protocol version is exchanged in the connection handshake.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,89 +17,101 @@ use crate::{
     wire::{Append, AppendAnswer, Transfer, Vote, VoteAnswer, VoteRequest},
 };
 
+/// A request from one chat node to another. A leading `u16` field is the shard ID.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
     Append(u16, Append),
     Vote(u16, VoteRequest),
     PreVote(u16, VoteRequest),
     TransferLeader(u16, Transfer),
-    /// To the group's leader: order this batch.
+    /// Asks the shard's leader to append a batch of proposals to the log.
     Propose(u16, Bytes),
-    /// To the directory's leader, about once a second.
+    /// A liveness heartbeat, sent to the leader of the directory shard about once a second.
     Heartbeat(Heartbeat),
-    /// To the directory's leader: this incarnation shuts down cleanly.
+    /// Notifies the leader of the directory shard that the sender's process is shutting down cleanly.
     Leave(Incarnation),
-    /// To the directory's leader: before anything else, and periodically afterwards.
+    /// Registers the sender and its address with the leader of the directory shard. Sent at startup, and
+    /// periodically afterwards.
     Announce(Announcement),
-    /// To the directory's leader: remove this member from the room.
+    /// Asks the leader of the directory shard to remove the member with this ID from the room.
     RemoveMember(u64),
-    /// To a group's leader: the index up to which it has committed.
+    /// Asks the shard's leader for its commit index.
     Committed(u16),
-    /// The steps of a snapshot transfer: the description of the snapshot, then the missing chunks
-    /// and the state in pieces, then the request to install it.
+    /// Starts a snapshot transfer by describing the snapshot.
+    ///
+    /// The sender then transmits the missing chunks and the state with `SnapshotPiece`, and finishes with
+    /// `InstallSnapshot`.
     SnapshotOffer(u16, SnapshotOffer),
     SnapshotPiece(u16, SnapshotPiece),
     InstallSnapshot(u16, Vote),
-    /// Whether this node would accept the leadership of a group. Asked before a transfer: a leader
-    /// that has started one accepts no more proposals, even if the other node declines.
+    /// Asks whether the receiver would accept the leadership of the shard.
+    ///
+    /// A leader asks this first, because it stops accepting proposals once a transfer has started, even if
+    /// the target declines.
     CanLead(u16),
-    /// The end of each of this node's logs.
+    /// Asks for the last term and the length of each of the receiver's Raft logs.
     LogEnds,
-    /// To a group's leader: make the sender the group's only voter.
+    /// Asks the shard's leader to make the sender the only voter.
     MakeSoleVoter(u16),
-    /// The time of this node's clock.
+    /// Asks for the receiver's wall-clock time.
     Clock,
-    /// The end of each log that the sender has acknowledged to this node.
+    /// Asks how much of each shard's log the sender has acknowledged to the receiver.
     Acknowledged,
-    /// The catalog of this node's newest snapshot of a shard.
+    /// Asks for the catalog (the list of history segments) of the receiver's latest snapshot of the shard.
     Catalog(u16),
-    /// Bytes of a chunk, from the first offset up to the second.
+    /// Reads a byte range of a snapshot chunk. The fields are the shard, the chunk, the start offset and the
+    /// exclusive end offset.
     ReadChunk(u16, ChunkRef, u64, u64),
-    /// The history that this node stores, after it has taken the directives for the shards that the sender leads.
+    /// Asks which message history the receiver stores.
+    ///
+    /// The receiver first applies `directives`, which tell it what history to keep for the shards that the
+    /// sender leads.
     Holdings {
         is_split: bool,
         directives: Vec<Directive>,
     },
-    /// Like [`Self::Propose`], but only these members have a client that waits for the batch.
+    /// Like [`Self::Propose`], but also lists the members whose clients are waiting for the batch.
     ProposeWithHint(u16, Bytes, Vec<u64>),
-    /// Like [`Self::Append`], but its flush and its answer may wait for those of a later one.
+    /// Like [`Self::Append`], but the receiver may delay the flush and the response until a later append.
     LazyAppend(u16, Append),
 }
 
+/// The response to a [`Request`].
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Answer {
     Append(AppendAnswer),
     Vote(VoteAnswer),
     TransferLeader(Result<(), String>),
-    /// The index of the appended entry.
+    /// The proposed batch was committed as the entry with this index.
     Appended(Index),
     Heartbeat(LiveMembers),
     Done,
     Welcome(Welcome),
-    /// Raft's index of the last entry known to be committed, plus one; 0 if there is none.
+    /// The Raft index of the last committed entry plus one, or 0 if nothing is committed.
     Committed(u64),
-    /// The chunks that the receiver does not have.
+    /// The chunks of an offered snapshot that the responding node still needs.
     MissingChunks(Vec<ChunkRef>),
     SnapshotInstalled(Vote),
-    /// The group's leader, if one is known. It is not this node.
+    /// The responding node is not the leader. Contains the leader's member ID, if known.
     NotLeader(Option<u64>),
-    /// The address of the leader.
+    /// The request should be sent to the leader, which has this address.
     Redirect(String),
-    /// The request was not carried out, and will not be.
+    /// The request was rejected and had no effect.
     Refused(Refusal),
-    /// The outcome is unknown, or this node cannot carry out the request at the moment.
+    /// The request failed temporarily, or its outcome is unknown.
     Failed(String),
-    /// One per shard, the directory's first.
+    /// The end of each of the responding node's Raft logs, indexed by shard ID.
     LogEnds(Vec<LogEnd>),
-    /// The request had been carried out before.
+    /// The request had already been carried out.
     AlreadyDone,
-    /// Like [`Self::Heartbeat`], from a leader that accepts no proposals: its disk has been full
-    /// for a while, and no member with a healthy disk has taken over.
+    /// Like [`Self::Heartbeat`], but the leader rejects proposals because its disk is full.
+    ///
+    /// Sent once the disk has been full for a while and no member with a healthy disk has taken over.
     HeartbeatDiskFull(LiveMembers),
-    /// In Unix milliseconds.
+    /// The responding node's wall-clock time, in Unix milliseconds.
     Clock(u64),
-    /// For each shard: what the asking member has acknowledged to this node, what this node knows to be committed, and
-    /// its term.
+    /// The responding node's view of each shard: the log end that the requester has acknowledged, the
+    /// committed log end, and the current term.
     Acknowledged {
         by_member: Vec<LogEnd>,
         committed: Vec<LogEnd>,
@@ -110,63 +122,74 @@ pub enum Answer {
     Holdings(Holdings),
 }
 
-/// The decision of a shard's leader about the history on one member.
+/// An instruction from a shard's leader that tells one member whether to keep or delete the shard's message
+/// history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Directive {
     pub shard: u16,
-    /// The leader's term, and a number that rises whenever other members are to keep the history.
+    /// The directive's version, as `(leader term, sequence number)`. The sequence number increases whenever a
+    /// different set of members must keep the history.
     pub version: (u64, u64),
     pub role: Role,
-    /// The voters have the history up to here in segments.
+    /// The position up to which the voters have stored the history on disk. A learner may delete its own copy
+    /// up to this position.
     pub mark: Cutoff,
 }
 
+/// What a member must do with its copy of a shard's message history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
-    /// The member is to be a voter.
+    /// Store the complete history, because the member is or will become a voter.
     Keep,
-    /// The room may still need what the member has.
+    /// Do not delete any stored history yet, because the room may still need this copy.
     Hold,
+    /// Delete the history that the voters have stored.
     Release,
 }
 
+/// A member's report of the message history that it stores, and of its free disk space.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holdings {
     pub free_bytes: u64,
-    /// One per shard, the directory's first.
+    /// The stored history of each shard, indexed by shard ID.
     pub shards: Vec<Holding>,
 }
 
-/// The durable segments of one shard on one member.
+/// The range and size of the message history that one member has on disk for one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holding {
     pub cutoff: Cutoff,
-    /// Their end, which is the highest cutoff that they allow on other members.
+    /// The position at which the stored history ends. Other members may rely on this copy only up to this
+    /// position.
     pub end: Cutoff,
     pub bytes: u64,
-    /// Version of the directive that the member follows.
+    /// The version of the latest history directive that the member has accepted from the shard's leader.
     pub follows: (u64, u64),
-    /// Older segments are on its disk, and its next snapshot will list them.
+    /// Whether older history has been imported to the member's disk and will be included in its next
+    /// snapshot.
     pub has_import: bool,
 }
 
-/// The end of a log. Of two logs of a shard, the one with the greater end may hold acknowledged
-/// entries that the other lacks.
+/// The last term and the length of a Raft log.
+///
+/// The ordering is Raft's "more up-to-date" comparison: a greater log may have acknowledged entries that a
+/// lesser log is missing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LogEnd {
     pub term: u64,
-    /// Number of Raft entries.
+    /// The number of Raft entries in the log, including purged entries.
     pub length: u64,
 }
 
+/// The reason why a request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
     DiskFull,
-    /// The member was removed from the room. It cannot come back as the same member.
+    /// The sender was removed from the room, and cannot rejoin with the same member ID.
     Removed,
-    /// No member has this id.
+    /// No member has the given ID.
     NoSuchMember,
-    /// The reason, for the operator of the node.
+    /// Any other reason, as a message for the administrator.
     Other(String),
 }
 
@@ -175,12 +198,12 @@ pub struct Heartbeat {
     pub incarnation: Incarnation,
 }
 
-/// The members that are alive, as the directory's leader sees them.
+/// The members that the leader of the directory shard considers alive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LiveMembers {
-    /// The serving incarnation of each member.
+    /// The incarnation (process run) of each member that serves clients, by member ID.
     pub incarnations: BTreeMap<u64, Incarnation>,
-    /// Members that were heard from recently, whether they serve clients or not.
+    /// The IDs of all members that were heard from recently, whether or not they serve clients.
     pub members: BTreeSet<u64>,
 }
 
@@ -188,16 +211,17 @@ pub struct LiveMembers {
 pub struct Announcement {
     pub node: PeerNode,
     pub shards: u16,
-    /// The cluster that the node belongs to, if a room has admitted it before.
+    /// The ID of the node's cluster, or `None` if the node has not been admitted to one yet.
     pub cluster: Option<u64>,
-    /// The node's logs are not empty. A node with a log that is in no membership was removed.
+    /// Whether the node has any log entries. A node that has entries but is not in the membership must have
+    /// been removed.
     pub has_log: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Welcome {
     pub cluster: u64,
-    /// All nodes of the directory's membership.
+    /// The ID and description of every member of the room.
     pub members: Vec<(u64, PeerNode)>,
     pub live_members: LiveMembers,
 }
@@ -218,16 +242,16 @@ pub struct SnapshotOffer {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SnapshotPiece {
-    /// `None` for a piece of the state.
+    /// The chunk that the bytes belong to, or `None` if they belong to the snapshot's serialized state.
     pub chunk: Option<ChunkRef>,
     pub offset: u64,
     pub bytes: Bytes,
 }
 
 pub fn encode<T: Serialize>(message: &T) -> Bytes {
-    // An append of one chat message fits, and a larger one grows once for each entry at most.
-    let space = Vec::with_capacity(512);
-    postcard::to_extend(message, space).expect("writing to memory does not fail").into()
+    // Enough for an append with one chat message. A larger append reallocates at most once per entry.
+    let buffer = Vec::with_capacity(512);
+    postcard::to_extend(message, buffer).expect("writing to memory does not fail").into()
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {

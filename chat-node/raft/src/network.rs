@@ -1,4 +1,4 @@
-//! Sends Raft's own messages from a group to the same group on another node.
+//! Implements openraft's network traits, which send a group's RPCs to the same group on a peer.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -29,10 +29,10 @@ use crate::{
     types::{TypeConfig, Vote},
 };
 
-/// Maximum number of appends in flight to a node.
+/// Maximum number of in-flight append RPCs from one group to one peer.
 const APPEND_PIPELINE_LIMIT: usize = 64;
 
-/// Creates the clients of a group.
+/// openraft's network factory for one Raft group. It creates a [`GroupClient`] for each peer.
 #[derive(Clone)]
 pub struct Network {
     group: u16,
@@ -72,7 +72,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// Client for the same group on one other node.
+/// The RPC client that one Raft group uses to reach one peer.
 pub struct GroupClient {
     group: u16,
     me: u64,
@@ -84,7 +84,8 @@ pub struct GroupClient {
 }
 
 impl GroupClient {
-    /// Sends the request when called, not when the result is awaited.
+    /// Sends a request to the peer and returns a future for the response. The request is sent immediately,
+    /// even if the future is not polled.
     fn ask(
         &self,
         request: &Request,
@@ -109,7 +110,7 @@ impl GroupClient {
         let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
         let (request, timeout) = match urgency {
             Urgency::Prompt => (Request::Append(self.group, rpc.into()), timeout),
-            // One heartbeat causes its flush, and the next one takes its answer along.
+            // The next heartbeat triggers the flush, and the response is sent with the heartbeat after that.
             Urgency::Lazy => (Request::LazyAppend(self.group, rpc.into()), timeout + 2 * BEAT),
         };
         let answer = self.ask(&request, RPCTypes::AppendEntries, timeout);
@@ -141,22 +142,22 @@ fn to_rpc_error(
     timeout: Duration,
 ) -> RPCError<TypeConfig> {
     match error {
-        // Raft tries an unreachable node again after a pause, not at once.
+        // Raft backs off before it retries an unreachable node.
         CallError::Unreachable(_) | CallError::Refused(_) => Unreachable::new(error).into(),
         CallError::Lost(_) => NetworkError::new(error).into(),
         CallError::TimedOut => Timeout { action, id, target, timeout }.into(),
     }
 }
 
-fn network_error(what: &str) -> RPCError<TypeConfig> {
-    NetworkError::new(&AnyError::error(what)).into()
+fn network_error(message: &str) -> RPCError<TypeConfig> {
+    NetworkError::new(&AnyError::error(message)).into()
 }
 
 fn unexpected(answer: &Answer) -> RPCError<TypeConfig> {
     match answer {
         // The group on the other node has not started, or has stopped.
         Answer::Failed(what) => Unreachable::new(&AnyError::error(what)).into(),
-        other => network_error(&format!("unexpected answer: {other:?}")),
+        other => network_error(&format!("unexpected response: {other:?}")),
     }
 }
 
@@ -171,8 +172,10 @@ impl RaftNetworkV2<TypeConfig> for GroupClient {
         self.append((rpc, Urgency::Prompt), option.hard_ttl()).await
     }
 
-    /// Pipelines appends: each is sent as soon as it is due, and the answers arrive in order.
-    /// After a failure no more are sent, since later entries would not follow the log.
+    /// Sends appends in a pipeline, and yields the responses in order.
+    ///
+    /// The stream ends after the first failure, because later entries would leave a gap in the follower's
+    /// log.
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,

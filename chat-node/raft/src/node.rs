@@ -43,31 +43,33 @@ use crate::{
     unsafe_recovery_state::UnsafeRecovery,
 };
 
-/// Time for a member to accept a leadership transfer. A member that does not answer does not get
-/// the group.
+/// Timeout for asking a member whether it would accept a leadership transfer. A member that does not respond
+/// in time is skipped.
 const CAN_LEAD_TIMEOUT: Duration = Duration::from_millis(300);
-/// How long a node accepts no leadership after it was asked to transfer its own. By then the
-/// requester has ended the node, or does not want to.
+/// How long a node declines leadership transfers after it was asked to give up its own leadership.
+///
+/// By then, the requester has either stopped the node or no longer intends to.
 const DECLINE_FOR: Duration = Duration::from_secs(30);
-/// A write that takes this long means that the disk is stalled.
+/// How long a write may take before the disk counts as stalled.
 const DISK_STALLED_AFTER: Duration = Duration::from_secs(2);
-/// Appends that wait in memory for such a disk, or a full one.
+/// Maximum total size of the appends that are buffered in memory while the disk is full or stalled.
 const MAX_UNWRITABLE_BYTES: usize = 4 << 20;
 
-/// The description that a node announced of itself.
+/// A node that has announced its name and address to the leader of the directory shard.
 pub(crate) struct Announced {
     pub(crate) node: PeerNode,
-    /// The node was a member at some time after its announcement. If it is not in the membership,
-    /// it was removed, and is not waiting to be added.
+    /// Whether the node has been a member since its announcement. This distinguishes a removed node from one
+    /// that is waiting to be added.
     pub(crate) was_member: bool,
 }
 
-/// The settings that a node is started with.
+/// The settings for starting a [`Node`].
 pub struct Settings {
     pub node: PeerNode,
     pub clock: Arc<dyn Clock>,
     pub threads: Arc<dyn Threads>,
-    /// No entries are kept for a member that lacks more, in all shards together: they are in memory.
+    /// Maximum size of the entries that are kept in memory for a lagging member, across all shards. Purges do
+    /// not wait for a member that lags further.
     pub lag_limit_bytes: usize,
     pub split: watch::Receiver<SplitOptions>,
 }
@@ -76,17 +78,18 @@ pub struct Node {
     pub me: MemberId,
     pub cluster: ClusterId,
     pub settings: Settings,
-    /// One group per shard, the directory's first.
+    /// The Raft group of each shard, indexed by shard ID.
     pub groups: Vec<Group>,
     pub peers: Peers,
     pub snapshots: SnapshotStore,
     pub disk_health: Arc<DiskHealth>,
-    /// Notified when any group has applied something.
+    /// Notified whenever any group has applied entries or installed a snapshot.
     pub applied_notify: Arc<Notify>,
-    /// Descriptions that nodes announced to this node as the directory's leader. Those of new nodes
-    /// wait to be added to the membership.
+    /// The nodes that have announced themselves to this node as the directory shard's leader, by member ID.
+    /// New nodes stay here while they wait to be added to the membership.
     announced: Mutex<BTreeMap<u64, Announced>>,
-    /// One per shard: a large one does not keep the others waiting.
+    /// The snapshot receiver of each shard. Each has its own lock, so that a large snapshot does not block
+    /// other shards.
     snapshot_receivers: Vec<Arc<tokio::sync::Mutex<SnapshotReceiver>>>,
     failure_detector: Mutex<MemberFailureDetector>,
     tolerated_failures: Mutex<Option<u16>>,
@@ -96,18 +99,19 @@ pub struct Node {
     pub(crate) acknowledged: Acknowledged,
     pub(crate) timer: Timer,
     pub(crate) purges: Purges,
-    /// The node is shutting down and leads nothing any more.
+    /// Whether the node is shutting down, and so must not become leader again.
     shutting_down: AtomicBool,
-    /// The node accepts no leadership before this time, in monotonic milliseconds.
+    /// The monotonic time, in milliseconds, until which the node declines leadership transfers.
     declines_until: AtomicU64,
-    /// Size of the appends that have arrived since the disk became full or stalled.
+    /// Total size of the appends received since the disk became full or stalled.
     unwritable_bytes: AtomicUsize,
-    /// The writer stops when the last reference is dropped; then the data directory is unlocked.
+    /// The writer of the write-ahead log. Dropping the last reference stops its thread and unlocks the data
+    /// directory.
     pub(crate) journal: Arc<JournalWriter>,
 }
 
 impl Node {
-    /// Starts the groups of a data directory that belongs to a cluster.
+    /// Starts the write-ahead log's writer and a Raft group for each shard in `data_dir`.
     pub async fn start(
         data_dir: DataDir,
         cluster: ClusterId,
@@ -117,16 +121,16 @@ impl Node {
     ) -> Result<Arc<Self>, String> {
         let (me, store) = (data_dir.identity.member, data_dir.store.clone());
         let unsafe_recovery = UnsafeRecovery::new(data_dir.identity.clone(), Arc::clone(data_dir.disk()));
-        let (opened, found) = data_dir.into_parts();
-        let history = split_history::State::read(&store, me, found.len(), settings.split.borrow().is_on)?;
+        let (opened, recovered) = data_dir.into_parts();
+        let history = split_history::State::read(&store, me, recovered.len(), settings.split.borrow().is_on)?;
         let journal = JournalWriter::start(opened, &*settings.threads, Arc::clone(&settings.clock), on_fatal)
             .map_err(|error| format!("cannot start the storage thread: {error}"))?;
         let journal = Arc::new(journal);
         let applied_notify = Arc::new(Notify::new());
         let receiver = |shard| Arc::new(tokio::sync::Mutex::new(SnapshotReceiver::new(store.clone(), shard)));
-        let snapshot_receivers = (0..).map(ShardId).map(receiver).take(found.len()).collect();
-        let mut groups = Vec::with_capacity(found.len());
-        for (group, RecoveredGroup { log, snapshot }) in (0..).zip(found) {
+        let snapshot_receivers = (0..).map(ShardId).map(receiver).take(recovered.len()).collect();
+        let mut groups = Vec::with_capacity(recovered.len());
+        for (group, RecoveredGroup { log, snapshot }) in (0..).zip(recovered) {
             let state_machine = state_machine(group, snapshot.as_ref(), &applied_notify);
             let log = GroupLog::new(group, log, Arc::clone(&journal) as Arc<dyn Journal>);
             let network = Network::new(
@@ -190,8 +194,8 @@ impl Node {
         self.failure_detector.lock().expect("no thread panics while it holds the failure detector")
     }
 
-    /// Number of nodes that may fail at the same time, as the room has agreed on it. None until the
-    /// workers have read that from the log.
+    /// Returns the number of simultaneous node failures that the room must tolerate, or `None` until that
+    /// setting has been read from the log.
     pub fn tolerated_failures(&self) -> Option<u16> {
         *self.tolerated_failures.lock().expect("no thread panics while it holds the number")
     }
@@ -210,7 +214,8 @@ impl Node {
         self.announced.lock().expect("no thread panics while it holds the announcements")
     }
 
-    /// Runs disk work on a snapshot that this node receives in the background, so that Raft does not wait for it.
+    /// Runs `work` with the shard's snapshot receiver on a background thread, so that disk I/O does not block
+    /// Raft.
     pub(crate) async fn with_snapshot_receiver<T: Send + 'static>(
         &self,
         shard: ShardId,
@@ -224,7 +229,8 @@ impl Node {
         done.unwrap_or_else(|| Err("writing the snapshot panicked".to_owned()))
     }
 
-    /// Sends a request to another member. A failure to reach it is an [`Answer::Failed`].
+    /// Sends a request to another member and returns the response. Network and decoding errors are returned
+    /// as [`Response::Failed`].
     pub(crate) async fn ask(&self, member: MemberId, request: &Request, timeout: Duration) -> Answer {
         let answer = self.peers.call(member, encode(request), timeout).await;
         answer
@@ -241,13 +247,13 @@ impl Node {
         self.shutting_down.load(Ordering::Relaxed)
     }
 
-    /// All members in the directory's membership, as far as this node knows it, each with its
-    /// `leaving` flag.
+    /// Returns the room's members by ID, according to this node's copy of the directory shard's membership.
+    /// Leaving members are included.
     pub fn members(&self) -> BTreeMap<u64, PeerNode> {
         self.directory().members()
     }
 
-    /// Passes the addresses of all members to the connections.
+    /// Updates the peer connections with the current address of each member.
     pub fn update_peer_addresses(&self) {
         for (id, node) in self.members() {
             if id != self.me.0 {
@@ -256,12 +262,15 @@ impl Node {
         }
     }
 
-    /// Whether this node can store entries: its disk has space and answers.
+    /// Returns whether the disk is neither full nor stalled.
     pub fn is_disk_healthy(&self) -> bool {
         !self.disk_health.is_full() && !self.is_disk_stalled()
     }
 
-    /// Whether to take an append of this size. Leaders repeat those that get no answer, and Raft would queue every copy.
+    /// Returns whether to accept an append of `bytes` bytes, and counts it against a memory limit if the disk
+    /// is full or stalled.
+    ///
+    /// Leaders retry appends that time out, and without this limit Raft would queue every copy.
     pub(crate) fn admits_append(&self, bytes: usize) -> bool {
         if self.is_disk_healthy() {
             self.unwritable_bytes.store(0, Ordering::Relaxed);
@@ -270,25 +279,25 @@ impl Node {
         self.unwritable_bytes.fetch_add(bytes, Ordering::Relaxed) < MAX_UNWRITABLE_BYTES
     }
 
-    /// Whether a write has been waiting for the disk for long.
+    /// Returns whether the current disk write has taken at least [`DISK_STALL_THRESHOLD`].
     pub(crate) fn is_disk_stalled(&self) -> bool {
         let busy = self.disk_health.busy_since_ms().map(Duration::from_millis);
         busy.is_some_and(|since| self.now().saturating_sub(since) >= DISK_STALLED_AFTER)
     }
 
-    /// Why this node should not accept the leadership of more groups; `None` if it should.
+    /// Returns the reason to decline a leadership transfer, or `None` if this node can accept one.
     pub(crate) fn reason_to_decline(&self) -> Option<&'static str> {
         if self.is_shutting_down() {
             return Some("this node is shutting down");
         }
         if self.now() < Duration::from_millis(self.declines_until.load(Ordering::Relaxed)) {
-            return Some("this node was asked a moment ago to transfer its leadership");
+            return Some("this node was recently asked to transfer its leadership");
         }
         (!self.is_disk_healthy()).then_some("the disk of this node is full or stalled")
     }
 
-    /// Transfers the leadership of all groups to other members for good, and waits up to `timeout`
-    /// for that.
+    /// Disables elections on this node and transfers the leadership of all groups to other members. Waits up
+    /// to `timeout` for the transfers.
     pub async fn prepare_shutdown(&self, timeout: Duration) {
         self.shutting_down.store(true, Ordering::Relaxed);
         for group in &self.groups {
@@ -296,41 +305,44 @@ impl Node {
         }
         if !self.transfer_all_leadership(timeout).await {
             tracing::warn!(
-                "cannot transfer the leadership of all shards: the others elect leaders when this node is gone"
+                "cannot transfer the leadership of all shards: the other members will elect new leaders after this node stops"
             );
         }
     }
 
-    /// Transfers the leadership of all groups to other members, and accepts none for a while. The
-    /// node can still be elected: that happens only if no other member can lead. Returns whether
-    /// all groups were transferred in time.
+    /// Transfers the leadership of all groups to other members, and returns whether that finished within
+    /// `timeout`.
+    ///
+    /// The node then declines leadership transfers for a while. It can still be elected if no other member
+    /// can lead.
     pub async fn transfer_leadership(&self, timeout: Duration) -> bool {
         let until = u64::try_from((self.now() + DECLINE_FOR).as_millis()).unwrap_or(u64::MAX);
         self.declines_until.store(until, Ordering::Relaxed);
         self.transfer_all_leadership(timeout).await
     }
 
-    /// Returns whether all groups that other members could lead were transferred in time.
+    /// Transfers the leadership of every group that has another voter. Returns whether that finished within
+    /// `timeout`.
     async fn transfer_all_leadership(&self, timeout: Duration) -> bool {
         let transferring = async {
             loop {
-                let mut left = 0;
+                let mut remaining = 0;
                 for (shard, group) in self.shards().zip(&self.groups) {
                     if !group.leads(self.me.0) {
-                        // A group that another node is transferring to this one right now is passed
-                        // on as well.
-                        left += u32::from(group.leader_history.is_taking_over(self.now()));
+                        // If a transfer to this node is in progress, wait for it and then transfer that group
+                        // too.
+                        remaining += u32::from(group.leader_history.is_taking_over(self.now()));
                         continue;
                     }
                     if self.transfer_candidates(group).is_empty() {
                         continue;
                     }
-                    left += 1;
+                    remaining += 1;
                     if let Err(reason) = self.transfer_to_any_voter(shard, group).await {
                         tracing::debug!(%shard, reason, "no other voter accepts the leadership yet");
                     }
                 }
-                if left == 0 {
+                if remaining == 0 {
                     return;
                 }
                 time::sleep(Duration::from_millis(20)).await;
@@ -339,7 +351,8 @@ impl Node {
         time::timeout(timeout, transferring).await.is_ok()
     }
 
-    /// The other voters of a group: reachable ones first, then those with most of the log.
+    /// Returns the group's other voters in order of preference as the next leader: live members first, then
+    /// by replication progress.
     fn transfer_candidates(&self, group: &Group) -> Vec<u64> {
         let metrics = group.metrics();
         let alive = self.failure_detector().live_members().members.clone();
@@ -362,24 +375,25 @@ impl Node {
         Err(last_error)
     }
 
-    /// Transfers the leadership of a group to a voter, if that one is reachable and accepts.
+    /// Transfers the leadership of a group to the voter `target`. Fails if that voter is unreachable or
+    /// declines.
     pub(crate) async fn transfer_leadership_to(
         &self,
         shard: ShardId,
         group: &Group,
-        to: u64,
+        target: u64,
     ) -> Result<(), String> {
-        match self.ask(MemberId(to), &Request::CanLead(shard.0), CAN_LEAD_TIMEOUT).await {
+        match self.ask(MemberId(target), &Request::CanLead(shard.0), CAN_LEAD_TIMEOUT).await {
             Answer::Done => {}
             Answer::Failed(reason) => return Err(reason),
-            other => return Err(format!("unexpected answer: {other:?}")),
+            other => return Err(format!("unexpected response: {other:?}")),
         }
-        tracing::debug!(%shard, to, "transferring the leadership");
-        group.raft.trigger().transfer_leader(to).await.map_err(|error| error.to_string())
+        tracing::debug!(%shard, to = target, "transferring the leadership");
+        group.raft.trigger().transfer_leader(target).await.map_err(|error| error.to_string())
     }
 
-    /// Why a group stopped by itself, if one did. Without that group the node would only seem to
-    /// serve.
+    /// Returns an error message if a Raft group has stopped unexpectedly. The node would otherwise appear
+    /// healthy while unable to serve that shard.
     pub fn failed_group(&self) -> Option<String> {
         let ended =
             |(shard, group): (ShardId, &Group)| match &group.raft.metrics().borrow_watched().running_state {
@@ -389,11 +403,12 @@ impl Node {
         self.shards().zip(&self.groups).find_map(ended).filter(|_| !self.is_shutting_down())
     }
 
-    /// Stops the groups.
+    /// Shuts down all Raft groups of this node.
     pub async fn shut_down(&self) {
         for group in &self.groups {
-            // In a task of its own, since the caller may time out: if the first wait for a group's end is dropped,
-            // openraft panics at the next request. A group that stopped by itself has reported why.
+            // Spawn a task, because the caller may time out: if the first wait for a group's shutdown is
+            // cancelled, openraft panics on the next request. A group that already stopped has reported its
+            // error.
             let raft = group.raft.clone();
             let _ = tokio::spawn(async move { raft.shutdown().await.is_ok() }).await;
         }
@@ -405,6 +420,6 @@ fn state_machine(
     snapshot: Option<&(Snapshot, LastIncluded)>,
     applied_notify: &Arc<Notify>,
 ) -> StateMachine {
-    let at = snapshot.map(|(snapshot, place)| (snapshot.meta.index, place.clone()));
+    let at = snapshot.map(|(snapshot, last_included)| (snapshot.meta.index, last_included.clone()));
     StateMachine::new(ShardId(group), at, Arc::clone(applied_notify))
 }

@@ -50,46 +50,47 @@ use crate::{
 
 mod announcer;
 
-/// Delay between attempts to join, and between checks whether this node has caught up.
+/// Interval between startup retries: locking the data directory, joining the room, and catching up.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long to wait for a data directory that another process has locked.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a removed member waits before it joins as a new one. Meanwhile the node may be stopped
-/// by the party that removed it.
+/// How long a removed member waits before it joins as a new member. The delay gives whoever removed it time
+/// to stop the node.
 const REJOIN_DELAY: Duration = Duration::from_secs(30);
 
-/// The options that a node of a room is started with.
+/// The options for starting a member of a room.
 pub struct Options {
-    /// Nodes of other rooms are refused.
+    /// The name of the room. Connections from nodes of other rooms are rejected.
     pub room: String,
     pub shards: u16,
-    /// Description of this node.
+    /// This node's name, address, host and zone.
     pub node: PeerNode,
-    /// `HOST:PORT` of nodes that may be members of the room.
+    /// The `HOST:PORT` addresses at which to look for other members of the room.
     pub peers: Vec<String>,
     pub wal: WalOptions,
     pub peer_options: PeerOptions,
     pub lag_limit_bytes: usize,
 }
 
-/// I/O, clock and randomness; the simulation injects its own.
+/// The node's sources of I/O, time and randomness. The simulation injects its own implementations.
 pub struct Environment {
     pub disk: Arc<dyn Disk>,
     pub clock: Arc<dyn Clock>,
     pub threads: Arc<dyn Threads>,
     pub net: Arc<dyn Net>,
-    /// Accepts the connections of the other nodes.
+    /// The listener for connections from peers.
     pub listener: Arc<dyn Listener>,
     pub tls: Option<Tls>,
-    /// Returns a random number for a new member or cluster.
+    /// The random number generator for new member IDs and cluster IDs.
     pub random: Arc<dyn Fn() -> u64 + Send + Sync>,
-    /// Finds a consistent cut of the shards' logs for an unsafe recovery.
+    /// A function that finds mutually consistent positions in the shards' logs. An unsafe recovery truncates
+    /// the logs to these positions.
     pub consistent_cut: Arc<ConsistentCut>,
-    /// Called when the node has to stop.
+    /// Callback that is invoked at most once, when a fatal error requires the node to stop.
     pub on_fatal: Arc<Mutex<Option<OnFatal>>>,
 }
 
-/// A member of the room that has caught up with the others.
+/// A running member that has caught up with the rest of the room, as returned by [`open`].
 pub struct Opened {
     pub store: RaftStore,
     pub member: MemberId,
@@ -106,13 +107,14 @@ pub enum OpenError {
     Failed(String),
 }
 
-/// Why the startup of a member ended before it served.
+/// The reason why a startup attempt ended before the member could serve clients.
 enum Interrupted {
     /// The member was removed from the room.
     Removed,
-    /// An unsafe recovery was persisted and takes effect with the next start.
+    /// An unsafe recovery was recorded on disk, and the next startup attempt carries it out.
     UnsafeRecovery,
-    /// Another member has continued the room by an unsafe recovery, and may lack history that this one has.
+    /// An unsafe recovery on another member has replaced this member's cluster. The new cluster may be
+    /// missing history that this member has.
     Superseded,
     Error(OpenError),
 }
@@ -123,17 +125,18 @@ impl<E: Into<OpenError>> From<E> for Interrupted {
     }
 }
 
-/// Called with the reason for a wait.
+/// A callback that receives a description of what the startup is waiting for.
 pub type OnWait = Box<dyn Fn(String) + Send + Sync>;
 
-/// The log of a member.
+/// A handle to the Raft-replicated log.
 pub type RaftLog = SharedLogHandle<RaftStore>;
 
-// These functions are not generic, and their futures are boxed: otherwise each crate that calls them would
-// compile all of openraft again, with the optimisation of that crate.
+// These functions are not generic, and their futures are boxed. Otherwise each calling crate would compile
+// all of openraft again, at its own optimisation level.
 
-/// Waits until this node is a member of its room and has caught up with the others. Must be called on
-/// the runtime that the node then runs on.
+/// Starts this node, and waits until it is a member of its room and has caught up.
+///
+/// Must be called on the Tokio runtime that the node will keep running on.
 pub fn open(
     options: Options,
     environment: Environment,
@@ -144,10 +147,10 @@ pub fn open(
     Box::pin(open_member(options, environment, control, bootstrap_requests, on_wait))
 }
 
-/// Starts the thread of a member's log, on the runtime that the member was opened on.
+/// Starts the thread that runs the member's log. `runtime` must be the runtime on which [`open`] was called.
 ///
 /// # Errors
-/// If the system refuses a thread.
+/// Returns an error if the thread cannot be spawned.
 pub fn start_log(
     store: RaftStore,
     extents: Vec<Extent>,
@@ -158,7 +161,7 @@ pub fn start_log(
     Ok(Arc::new(RaftLog::start(Arc::new(store), extents, runtime, options, on_fatal)?))
 }
 
-/// Returns a member's log, and the future that runs it.
+/// Like [`start_log`], but returns a future that runs the log instead of spawning a thread.
 pub fn log_without_thread(
     store: RaftStore,
     extents: Vec<Extent>,
@@ -185,7 +188,7 @@ async fn open_member(
             Err(Interrupted::UnsafeRecovery) => {}
             Err(Interrupted::Superseded) => {
                 tracing::warn!(
-                    "another member has rescued the room: this node joins it, and brings its history along"
+                    "another member has performed an unsafe recovery: this node joins the new cluster and keeps its history"
                 );
                 startup.open_data_dir().await?.clear_except_history()?;
             }
@@ -202,7 +205,7 @@ async fn open_member(
     }
 }
 
-/// Startup of a member, from opening its data directory on.
+/// One attempt to start a member, from opening its data directory until it has caught up.
 struct Startup<'a> {
     options: &'a Options,
     environment: &'a Environment,
@@ -211,7 +214,7 @@ struct Startup<'a> {
 }
 
 impl Startup<'_> {
-    /// The identity for a new data directory.
+    /// Generates the identity for a new data directory, with a random member ID.
     fn identity(&self) -> Identity {
         Identity {
             member: MemberId((self.environment.random)()),
@@ -223,7 +226,7 @@ impl Startup<'_> {
         }
     }
 
-    /// Opens the data directory. A previous process may take a moment to release it.
+    /// Opens the data directory, retrying for up to [`LOCK_TIMEOUT`] while another process holds its lock.
     async fn open_data_dir(&self) -> Result<DataDir, OpenError> {
         let deadline = time::Instant::now() + LOCK_TIMEOUT;
         loop {
@@ -237,33 +240,69 @@ impl Startup<'_> {
         }
     }
 
+    /// Opens the data directory, starts the node, and waits until it has caught up with the room.
     async fn run(
         &self,
         bootstrap_requests: &mut mpsc::Receiver<BootstrapRequest>,
     ) -> Result<Opened, Interrupted> {
         let mut data_dir = self.open_data_dir().await?;
         let (member, lineage) = (data_dir.identity.member, data_dir.identity.lineage);
+        self.prepare_data_dir(&mut data_dir)?;
+        let peers = self.create_peers(member);
+        peers.set_cluster(data_dir.identity.cluster.map(|cluster| cluster.0));
+        self.control.set_waiting(member, data_dir.identity.cluster);
+
+        // Accept connections from the start, so that peers can see what this node is waiting for.
+        let mut server_task = self.spawn_peer_server(&peers);
+
+        let cluster = match data_dir.identity.cluster {
+            Some(cluster) => cluster,
+            None => self.bootstrap_or_join(&mut data_dir, &peers, bootstrap_requests).await?,
+        };
+        peers.set_cluster(Some(cluster.0));
+        self.control.set_waiting(member, Some(cluster));
+
+        let node = self.start_node(data_dir, cluster, peers).await?;
+        self.control.set_running(&node);
+        let announcer = Announcer { node: Arc::clone(&node), peers: self.options.peers.clone() };
+        if let Err(interruption) = self.catch_up(&announcer).await {
+            self.control.set_waiting(member, Some(cluster));
+            server_task.shutdown().await;
+            node.shut_down().await;
+            return Err(interruption);
+        }
+
+        let (extents, snapshots) = self.read(&node).await?;
+        self.spawn_announcer(announcer, server_task);
+        Ok(Opened { store: RaftStore::new(node), member, lineage, extents, snapshots })
+    }
+
+    /// Checks that the data directory belongs to this node, and completes a pending unsafe recovery.
+    fn prepare_data_dir(&self, data_dir: &mut DataDir) -> Result<(), OpenError> {
         data_dir.log_recovery_report();
-        data_dir.check_name(&self.options.node.name).map_err(OpenError::from)?;
-        data_dir
-            .apply_unsafe_recovery(&self.options.node, &*self.environment.consistent_cut)
-            .map_err(OpenError::from)?;
-        data_dir.begin_lineages(self.environment.clock.now_ms()).map_err(OpenError::from)?;
+        data_dir.check_name(&self.options.node.name)?;
+        data_dir.apply_unsafe_recovery(&self.options.node, &*self.environment.consistent_cut)?;
+        data_dir.begin_lineages(self.environment.clock.now_ms())?;
+        Ok(())
+    }
+
+    /// Creates the pool of peer connections, in which this node identifies itself as `member`.
+    fn create_peers(&self, member: MemberId) -> Peers {
         let me = PeerIdentity {
             room: self.options.room.clone(),
             member,
             name: self.options.node.name.clone(),
             advertise: self.options.node.address.clone(),
         };
-        let Environment { net, listener, tls, .. } = self.environment;
-        let peers = Peers::with_net(Arc::clone(net), me, tls.clone(), self.options.peer_options.clone());
-        peers.set_cluster(data_dir.identity.cluster.map(|cluster| cluster.0));
-        self.control.set_waiting(member, data_dir.identity.cluster);
+        let Environment { net, tls, .. } = self.environment;
+        Peers::with_net(Arc::clone(net), me, tls.clone(), self.options.peer_options.clone())
+    }
 
-        // Serve connections from the start, so that other nodes can see what this one is waiting
-        // for.
+    /// Spawns the task that serves requests from peers. Dropping the returned set aborts the task.
+    fn spawn_peer_server(&self, peers: &Peers) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         let control = self.control.clone();
+        let listener = &self.environment.listener;
         tasks.spawn(peers::serve(Arc::clone(listener), peers.clone(), move |from, body| {
             let node = control.node();
             async move {
@@ -275,13 +314,16 @@ impl Startup<'_> {
                 }
             }
         }));
+        tasks
+    }
 
-        let cluster = match data_dir.identity.cluster {
-            Some(cluster) => cluster,
-            None => self.bootstrap_or_join(&mut data_dir, &peers, bootstrap_requests).await?,
-        };
-        peers.set_cluster(Some(cluster.0));
-        self.control.set_waiting(member, Some(cluster));
+    /// Starts the node's Raft groups from the recovered data directory.
+    async fn start_node(
+        &self,
+        data_dir: DataDir,
+        cluster: ClusterId,
+        peers: Peers,
+    ) -> Result<Arc<Node>, OpenError> {
         let settings = Settings {
             node: self.options.node.clone(),
             clock: Arc::clone(&self.environment.clock),
@@ -291,31 +333,22 @@ impl Startup<'_> {
         };
         let on_fatal = Arc::clone(&self.environment.on_fatal);
         let on_fatal: OnFatal = Box::new(move |reason: &str| report_fatal(&on_fatal, reason));
-        let node =
-            Node::start(data_dir, cluster, settings, peers, on_fatal).await.map_err(OpenError::Failed)?;
-        self.control.set_running(&node);
-        let announcer = Announcer { node: Arc::clone(&node), peers: self.options.peers.clone() };
-        match self.catch_up(&announcer).await {
-            Ok(()) => {}
-            Err(end) => {
-                self.control.set_waiting(member, Some(cluster));
-                tasks.shutdown().await;
-                node.shut_down().await;
-                return Err(end);
-            }
-        }
-        let (extents, snapshots) = self.read(&node).await?;
+        Node::start(data_dir, cluster, settings, peers, on_fatal).await.map_err(OpenError::Failed)
+    }
+
+    /// Spawns the task that periodically announces this node to the room, and reports a fatal error when the
+    /// node has to stop. `server_task` keeps running until then.
+    fn spawn_announcer(&self, announcer: Announcer, server_task: JoinSet<()>) {
         let on_fatal = Arc::clone(&self.environment.on_fatal);
         tokio::spawn(async move {
-            // The task that serves the listener runs as long as this one.
-            let _tasks = tasks;
+            let _server_task = server_task;
             let reason = announcer.run().await;
             report_fatal(&on_fatal, &reason);
         });
-        Ok(Opened { store: RaftStore::new(node), member, lineage, extents, snapshots })
     }
 
-    /// Waits until this node is asked to bootstrap the room, or a room admits it.
+    /// Waits until this node is asked to bootstrap the room, or is admitted to an existing cluster. Returns
+    /// the cluster ID.
     async fn bootstrap_or_join(
         &self,
         data_dir: &mut DataDir,
@@ -351,20 +384,9 @@ impl Startup<'_> {
             tokio::select! {
                 biased;
                 request = bootstrap_requests.recv() => {
-                    let Some(BootstrapRequest { member: requested, answer }) = request else {
-                        return Err(OpenError::Failed("this node can receive no bootstrap request any more".to_owned()).into());
-                    };
-                    if requested != member {
-                        // In the format of the node's status.
-                        let other = format!("this node is the member {:016x}, not {:016x}", member.0, requested.0);
-                        let _ = answer.send(Err(other));
-                        continue;
+                    if let Some(cluster) = self.handle_bootstrap_request(data_dir, request)? {
+                        return Ok(cluster);
                     }
-                    let cluster = ClusterId::first((self.environment.random)());
-                    data_dir.bootstrap(&self.options.node, cluster).map_err(OpenError::from)?;
-                    tracing::info!(%member, %cluster, "bootstrapped the room on this node");
-                    let _ = answer.send(Ok(()));
-                    return Ok(cluster);
                 }
                 welcome = joining => match welcome {
                     Ok(welcome) => {
@@ -383,24 +405,38 @@ impl Startup<'_> {
         }
     }
 
-    /// Waits until this node is in the room's membership and has caught up with the other members.
+    /// Bootstraps a cluster and returns its ID, or returns `None` if the request is for a different member.
+    ///
+    /// Fails if `request` is `None`, which means that the request channel is closed.
+    fn handle_bootstrap_request(
+        &self,
+        data_dir: &mut DataDir,
+        request: Option<BootstrapRequest>,
+    ) -> Result<Option<ClusterId>, OpenError> {
+        let Some(request) = request else {
+            return Err(OpenError::Failed("this node can no longer receive bootstrap requests".to_owned()));
+        };
+        let member = data_dir.identity.member;
+        if request.member != member {
+            // The IDs are formatted as in the node's status.
+            let reason = format!("this node is the member {:016x}, not {:016x}", member.0, request.member.0);
+            let _ = request.answer.send(Err(reason));
+            return Ok(None);
+        }
+        let cluster = ClusterId::first((self.environment.random)());
+        data_dir.bootstrap(&self.options.node, cluster)?;
+        tracing::info!(%member, %cluster, "bootstrapped the room on this node");
+        let _ = request.answer.send(Ok(()));
+        Ok(Some(cluster))
+    }
+
+    /// Starts the node's background tasks, and waits until the node is a member and has caught up.
+    ///
+    /// The tasks are aborted if this returns an error.
     async fn catch_up(&self, announcer: &Announcer) -> Result<(), Interrupted> {
         let node = &announcer.node;
-        if node.directory().membership().voter_ids().eq([node.me.0]) {
-            // There is no other voter to wait for.
-            for group in &node.groups {
-                let _ = group.raft.trigger().elect(false).await;
-            }
-        }
-        let mut tasks = JoinSet::new();
-        tasks.spawn(run_timer(Arc::clone(node)));
-        tasks.spawn(rebalance_voters(Arc::clone(node)));
-        tasks.spawn(exchange_holdings(Arc::clone(node)));
-        tasks.spawn(run_fast_elections(Arc::downgrade(node)));
-        tasks.spawn(record_leader_changes(Arc::clone(node)));
-        tasks.spawn(compare_clocks(Arc::clone(node)));
-        tasks.spawn(track_acknowledged(Arc::clone(node)));
-        tasks.spawn(run_unsafe_recovery(Arc::clone(node)));
+        elect_if_sole_voter(node).await;
+        let mut tasks = spawn_background_tasks(node);
         loop {
             if node.unsafe_recovery.is_persisted() {
                 return Err(Interrupted::UnsafeRecovery);
@@ -410,49 +446,31 @@ impl Startup<'_> {
             if matches!(announced, Err(JoinError::Removed)) {
                 return Err(Interrupted::Removed);
             }
-            if let Some(reason) = node.peers.superseded() {
-                if node.history().is_in_use() {
-                    announcer.contact_all_peers().await;
-                    // Any other node may have the disk of an earlier room with the same name.
-                    if node.members().into_keys().any(|id| node.peers.is_superseded_by(MemberId(id))) {
-                        return Err(Interrupted::Superseded);
-                    }
+            let wait_reason = if let Some(reason) = node.peers.superseded() {
+                if should_rejoin_with_history(announcer).await {
+                    return Err(Interrupted::Superseded);
                 }
-                (self.on_wait)(reason.to_owned());
-                time::sleep(RETRY_INTERVAL).await;
-                continue;
-            }
-            let reason = match node.members().get(&node.me.0) {
-                None => match announced {
-                    Err(JoinError::NotAdmitted(reason)) => {
-                        format!("waiting to be admitted to the room: {reason}")
-                    }
-                    _ => "waiting to be added to the room's members".to_owned(),
-                },
-                Some(own) if own.leaving => {
-                    "this member is being removed from the room: its shards move to others".to_owned()
+                reason.to_owned()
+            } else if let Err(reason) = try_catch_up(node, announced).await {
+                reason
+            } else {
+                announcer.wait_until_recorded().await;
+                // This member and others that have come back may form a quorum of an abandoned cluster. If
+                // so, any member of the new cluster reports that when it is contacted.
+                announcer.contact_all_peers().await;
+                if node.peers.superseded().is_some() {
+                    continue;
                 }
-                Some(_) => match leader_client::catch_up(node).await {
-                    Ok(()) => {
-                        announcer.wait_until_recorded().await;
-                        // Together with members that are back, this one may form a majority of an
-                        // abandoned cluster. A member of the new cluster would say so.
-                        announcer.contact_all_peers().await;
-                        if node.peers.superseded().is_some() {
-                            continue;
-                        }
-                        tasks.detach_all();
-                        return Ok(());
-                    }
-                    Err(reason) => format!("catching up with the other members: {reason}"),
-                },
+                tasks.detach_all();
+                return Ok(());
             };
-            (self.on_wait)(reason);
+            (self.on_wait)(wait_reason);
             time::sleep(RETRY_INTERVAL).await;
         }
     }
 
-    /// Reads the extents and snapshots that the workers start from.
+    /// Returns the index range and the latest snapshot of each shard's log, from which the workers restore
+    /// their state.
     async fn read(&self, node: &Arc<Node>) -> Result<(Vec<Extent>, Snapshots), Interrupted> {
         let (store, shards) = (node.snapshots.clone(), self.options.shards);
         let read = threads::run(&*self.environment.threads, move || load_snapshots(&store, shards));
@@ -464,7 +482,63 @@ impl Startup<'_> {
     }
 }
 
-/// Calls `on_fatal` on the first report; later ones are ignored.
+/// Starts an election in every group if this node is the directory shard's only voter. There is then no
+/// other voter to wait for.
+async fn elect_if_sole_voter(node: &Node) {
+    if node.directory().membership().voter_ids().eq([node.me.0]) {
+        for group in &node.groups {
+            let _ = group.raft.trigger().elect(false).await;
+        }
+    }
+}
+
+/// Spawns the node's long-running tasks. Dropping the returned set aborts them.
+fn spawn_background_tasks(node: &Arc<Node>) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(run_timer(Arc::clone(node)));
+    tasks.spawn(rebalance_voters(Arc::clone(node)));
+    tasks.spawn(exchange_holdings(Arc::clone(node)));
+    tasks.spawn(run_fast_elections(Arc::downgrade(node)));
+    tasks.spawn(record_leader_changes(Arc::clone(node)));
+    tasks.spawn(compare_clocks(Arc::clone(node)));
+    tasks.spawn(track_acknowledged(Arc::clone(node)));
+    tasks.spawn(run_unsafe_recovery(Arc::clone(node)));
+    tasks
+}
+
+/// Returns whether a node whose cluster was replaced by an unsafe recovery should join the new cluster and
+/// keep its message history.
+///
+/// This requires that the history is split across members, and that a known member reports the replacement.
+async fn should_rejoin_with_history(announcer: &Announcer) -> bool {
+    let node = &announcer.node;
+    if !node.history().is_in_use() {
+        return false;
+    }
+    announcer.contact_all_peers().await;
+    // Only members count: any other node may have the disk of an earlier room with the same name.
+    node.members().into_keys().any(|id| node.peers.is_superseded_by(MemberId(id)))
+}
+
+/// Makes one attempt to catch up with the leaders of all shards. The error describes what the node is still
+/// waiting for.
+async fn try_catch_up(node: &Node, announce_result: Result<(), JoinError>) -> Result<(), String> {
+    let is_leaving = node.members().get(&node.me.0).map(|own| own.leaving);
+    match is_leaving {
+        None => Err(match announce_result {
+            Err(JoinError::NotAdmitted(reason)) => format!("waiting to be admitted to the room: {reason}"),
+            _ => "waiting to be added to the room's members".to_owned(),
+        }),
+        Some(true) => {
+            Err("this member is being removed from the room: its shards are moving to other members"
+                .to_owned())
+        }
+        Some(false) => leader_client::catch_up(node)
+            .await
+            .map_err(|reason| format!("catching up with the other members: {reason}")),
+    }
+}
+/// Reports a fatal error to the `on_fatal` callback. Only the first call has an effect.
 pub fn report_fatal(on_fatal: &Mutex<Option<OnFatal>>, reason: &str) {
     let on_fatal = on_fatal.lock().unwrap_or_else(PoisonError::into_inner).take();
     if let Some(on_fatal) = on_fatal {

@@ -1,11 +1,14 @@
-//! Decides when the leader of a busy shard sends appends to each member. Waking a node costs more than applying an entry.
+//! Decides when the leader of a busy shard sends appends to each member. Batching pays off because waking a
+//! node costs more than applying an entry.
 //!
-//! - A voter gets every entry at once. The news that it is committed rides on the next append.
-//! - A learner gets entries in batches.
-//! - A member that a proposal's *hint* names, because a client there reads it, gets both as soon as it is committed.
+//! - A voter receives every entry immediately. The new commit index is piggybacked on the next append.
+//! - A learner receives entries in batches.
+//! - A proposal's *hint* lists the members whose clients will read it. These members receive the entry and
+//!   the commit index as soon as the entry is committed.
 //!
-//! Every beat of the timer releases everything, so a missing hint delays a message by one beat. Raft builds an append only
-//! when it is asked for one: nothing is dropped or reordered, and it sees merely a slow network.
+//! Every heartbeat interval releases all delayed appends, so a missing hint delays a message by at most one
+//! interval. Raft builds an append only when it is polled for one, so nothing is dropped or reordered. To
+//! Raft, pacing looks like a slow network.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,41 +21,52 @@ use openraft::{EntryPayload, LogIdOptionExt, raft::AppendEntriesRequest};
 
 use crate::types::{Entry, TypeConfig};
 
-/// Proposals with hints within one beat from which appends wait.
+/// Number of proposals per heartbeat interval at which a shard counts as busy and starts to delay appends.
+/// Only proposals that list their recipients are counted.
 const BUSY_PROPOSALS: u32 = 2;
-/// A learner never waits for more entries, so it stays caught up.
+/// Maximum number of entries that are held back from a learner, so that it still counts as caught up.
 const MAX_HELD_ENTRIES: u64 = 64;
-/// Lazy appends in a row. Their answers are outstanding, and must not fill the pipeline.
+/// Maximum number of consecutive lazy appends. Their responses are delayed, so more of them could fill the
+/// append pipeline.
 const MAX_LAZY: u32 = 24;
-/// Heartbeats and probes are streams with fewer appends than this, and never wait.
+/// Number of appends at the start of each stream that are never delayed. This exempts heartbeats and probes,
+/// whose streams are shorter.
 const UNPACED_APPENDS: u64 = 2;
 
-/// Whether anybody waits for the answer to an append, and so for the flush of its entries.
+/// Whether a follower must flush and acknowledge an append immediately, or may delay doing so.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Urgency {
     #[default]
     Prompt,
-    /// They may wait for the next prompt ones.
+    /// The flush and the response may be delayed until the next `Prompt` append.
     Lazy,
 }
 
-/// The pacing of one group. Clones share it.
+/// Delays and batches the appends that a group's leader sends to its followers. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Pacing(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// Number of entries in the log.
+    /// The number of entries in the leader's log, including purged entries.
     length: u64,
     learners: BTreeSet<u64>,
-    /// Proposals with hints before the last beat, and since.
-    hinted: [u32; 2],
+    hinted: HintedProposals,
     members: BTreeMap<u64, Member>,
+}
+
+/// Counts of committed proposals that had a hint, which is a list of the members that need them promptly.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct HintedProposals {
+    /// The count in the previous heartbeat interval.
+    previous: u32,
+    /// The count so far in the current heartbeat interval.
+    current: u32,
 }
 
 #[derive(Default)]
 struct Member {
-    /// The next append may leave.
+    /// If set, the next append may be sent immediately, with this urgency.
     release: Option<Urgency>,
     waker: Option<Waker>,
 }
@@ -77,61 +91,73 @@ impl Pacing {
         let mut state = self.state();
         for entry in entries {
             state.length = entry.log_id.index + 1;
-            // A new leader or membership: any member may be a voter now.
+            // After a leader or membership change, any member may be a voter.
             if !matches!(entry.payload, EntryPayload::Normal(_)) {
-                (state.learners, state.hinted) = Default::default();
+                state.learners = BTreeSet::new();
+                state.hinted = HintedProposals::default();
             }
         }
         state.members.values_mut().for_each(Member::wake);
     }
 
-    /// A proposal with a hint for these members is committed.
+    /// Lets the next append to each of `members` be sent immediately. Called after a proposal that their
+    /// clients are waiting for is committed.
     pub(crate) fn release(&self, members: &[u64]) {
         let mut state = self.state();
-        state.hinted[1] = state.hinted[1].saturating_add(1);
-        let named = state.members.iter_mut().filter(|(id, _)| members.contains(id));
-        named.for_each(|(_, member)| member.release(Urgency::Lazy));
+        state.hinted.current = state.hinted.current.saturating_add(1);
+        for (id, member) in &mut state.members {
+            if members.contains(id) {
+                member.release(Urgency::Lazy);
+            }
+        }
     }
 
     pub(crate) fn release_all(&self) {
         self.state().members.values_mut().for_each(|member| member.release(Urgency::Prompt));
     }
 
-    /// Whether appends may be waiting for the next beat.
+    /// Returns whether any appends may be delayed until the next heartbeat interval.
     pub(crate) fn may_hold(&self) -> bool {
-        self.state().hinted != [0, 0]
+        self.state().hinted != HintedProposals::default()
     }
 
-    /// To be called at each beat. `learners` is asked only in a busy shard.
+    /// Releases all delayed appends and starts a new heartbeat interval.
+    ///
+    /// `learners` returns the group's current learners, and is called only if the shard was active.
     pub(crate) fn beat(&self, learners: impl FnOnce() -> BTreeSet<u64>) {
         self.release_all();
         let mut state = self.state();
-        state.hinted = [state.hinted[1], 0];
-        state.learners = if state.hinted[0] > 0 { learners() } else { BTreeSet::new() };
+        state.hinted = HintedProposals { previous: state.hinted.current, current: 0 };
+        state.learners = if state.hinted.previous > 0 { learners() } else { BTreeSet::new() };
     }
 
-    /// Takes Raft's appends for a member when they are due.
+    /// Wraps Raft's stream of appends for member `id`, so that each append is yielded only when it is due.
     pub(crate) fn pace(
         &self,
         id: u64,
         mut appends: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
     ) -> impl Stream<Item = (AppendEntriesRequest<TypeConfig>, Urgency)> {
-        let (mut taken, mut sent_length, mut is_behind, mut lazy) = (0, 0, false, 0);
+        let mut sent_appends = 0;
+        let mut sent_length = 0;
+        let mut is_behind = false;
+        let mut consecutive_lazy = 0;
         stream::poll_fn(move |context| {
-            let is_paced = taken >= UNPACED_APPENDS;
+            let is_paced = sent_appends >= UNPACED_APPENDS;
             if is_paced && !is_behind && !self.state().is_due(id, sent_length, context.waker()) {
                 return Poll::Pending;
             }
             let Some(append) = ready!(appends.poll_next_unpin(context)) else { return Poll::Ready(None) };
             let mut state = self.state();
-            (taken, sent_length) = (taken + 1, append.last_log_id().next_index());
-            // The size of an append is limited.
+            sent_appends += 1;
+            sent_length = append.last_log_id().next_index();
+            // An append has a size limit, so it may end before the commit index.
             is_behind = sent_length < append.leader_commit.next_index();
             let release =
                 state.members.get_mut(&id).filter(|_| is_paced).and_then(|member| member.release.take());
             let is_awaited = !append.entries.is_empty() && !state.learners.contains(&id);
-            let urgency = release.filter(|_| state.is_busy() && !is_awaited && !is_behind && lazy < MAX_LAZY);
-            lazy = if urgency == Some(Urgency::Lazy) { lazy + 1 } else { 0 };
+            let may_be_lazy = state.is_busy() && !is_awaited && !is_behind && consecutive_lazy < MAX_LAZY;
+            let urgency = release.filter(|_| may_be_lazy);
+            consecutive_lazy = if urgency == Some(Urgency::Lazy) { consecutive_lazy + 1 } else { 0 };
             Poll::Ready(Some((append, urgency.unwrap_or_default())))
         })
     }
@@ -139,13 +165,14 @@ impl Pacing {
 
 impl State {
     fn is_busy(&self) -> bool {
-        self.hinted.iter().any(|count| *count >= BUSY_PROPOSALS)
+        self.hinted.previous >= BUSY_PROPOSALS || self.hinted.current >= BUSY_PROPOSALS
     }
 
-    /// Whether a member that was sent so many entries gets an append now. Otherwise the waker is called when it may.
+    /// Returns whether member `id` should be sent an append now, given that it has been sent `sent_length`
+    /// entries. If not, registers `waker`.
     fn is_due(&mut self, id: u64, sent_length: u64, waker: &Waker) -> bool {
-        let may_lack = if self.learners.contains(&id) { MAX_HELD_ENTRIES } else { 0 };
-        let is_due = !self.is_busy() || self.length > sent_length + may_lack;
+        let allowed_lag = if self.learners.contains(&id) { MAX_HELD_ENTRIES } else { 0 };
+        let is_due = !self.is_busy() || self.length > sent_length + allowed_lag;
         let member = self.members.entry(id).or_default();
         member.waker = (!is_due && member.release.is_none()).then(|| waker.clone());
         member.waker.is_none()
@@ -162,7 +189,7 @@ mod tests {
     const VOTER: u64 = 2;
     const LEARNER: u64 = 3;
 
-    /// A busy shard.
+    /// Returns the pacer of a busy shard with one learner.
     fn pacing() -> Pacing {
         let pacing = Pacing::default();
         pacing.state().length = 1;
@@ -171,7 +198,9 @@ mod tests {
         pacing
     }
 
-    /// Takes the next append for a member if it is due. Raft always has one, which reaches to the end of the log.
+    /// Returns a closure that polls the next append for member `id`, and returns its urgency if it is due.
+    ///
+    /// The simulated Raft always has an append ready, which extends to the end of the log.
     fn sender(pacing: &Pacing, id: u64) -> impl FnMut() -> Option<Urgency> {
         let appends = stream::repeat_with(|| AppendEntriesRequest {
             vote: Vote::new_committed(1, 1),

@@ -1,21 +1,22 @@
-//! Computes which members should vote in a group and which voter should lead it. A pure function of
-//! the members, so all nodes agree.
+//! Computes which members should vote in a group, and which voter should lead it. The result is a pure
+//! function of the membership, so all nodes agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::types::PeerNode;
 
-/// Number of voters with which a group tolerates that many failures.
-pub fn full_voter_count(tolerate: u16) -> usize {
-    2 * usize::from(tolerate) + 1
+/// Returns the number of voters that a group needs to tolerate the given number of failures.
+pub fn full_voter_count(tolerated_failures: u16) -> usize {
+    2 * usize::from(tolerated_failures) + 1
 }
 
-/// Number of voters for a group in a room with this many members. With too few members to tolerate
-/// `tolerate` failures the number is odd: an even one needs one more acknowledgement without
-/// tolerating one more failure. Two members are the exception: both vote, because entries that were
-/// promised to be on more than one disk must not be on one only.
-pub fn target_voter_count(tolerate: u16, members: usize) -> usize {
-    let target = full_voter_count(tolerate);
+/// Returns how many voters a group should have in a room with `members` members.
+///
+/// If there are too few members for `tolerated_failures`, the count is rounded down to an odd number. An even
+/// count would need a larger quorum without tolerating more failures. The exception is a room of two: both
+/// members vote, so that entries are still stored on more than one disk.
+pub fn target_voter_count(tolerated_failures: u16, members: usize) -> usize {
+    let target = full_voter_count(tolerated_failures);
     if members >= target {
         target
     } else if members > 2 && members.is_multiple_of(2) {
@@ -25,31 +26,33 @@ pub fn target_voter_count(tolerate: u16, members: usize) -> usize {
     }
 }
 
-/// The members that should vote in a group, in the order of their choice. Each group ranks the
-/// members in its own order, which hardly changes when members join or leave. A member whose host,
-/// or else whose zone, has a voter already is chosen only if there is no other.
-pub fn voters(group: u16, tolerate: u16, members: &BTreeMap<u64, PeerNode>) -> Vec<u64> {
-    let mut left: Vec<_> = members.iter().filter(|(_, node)| !node.leaving).collect();
-    left.sort_by_key(|(id, _)| std::cmp::Reverse(weight(group, **id)));
-    let target = target_voter_count(tolerate, left.len());
+/// Returns the members that should vote in a group, in order of preference.
+///
+/// Members are ranked by rendezvous hashing, so few voters change when members join or leave. Voters are
+/// spread across hosts first, and then across zones.
+pub fn voters(group: u16, tolerated_failures: u16, members: &BTreeMap<u64, PeerNode>) -> Vec<u64> {
+    let mut candidates: Vec<_> = members.iter().filter(|(_, node)| !node.leaving).collect();
+    candidates.sort_by_key(|(id, _)| std::cmp::Reverse(weight(group, **id)));
+    let target = target_voter_count(tolerated_failures, candidates.len());
     let mut chosen: Vec<(u64, &PeerNode)> = Vec::with_capacity(target);
     while chosen.len() < target {
         let shared = |of: fn(&PeerNode) -> &str, node: &PeerNode| {
             !of(node).is_empty() && chosen.iter().any(|(_, other)| of(other) == of(node))
         };
-        let best = left
+        let best = candidates
             .iter()
             .enumerate()
             .min_by_key(|(_, (_, node))| (shared(|node| &node.host, node), shared(|node| &node.zone, node)))
             .map(|(at, _)| at);
         let Some(best) = best else { break };
-        let (id, node) = left.remove(best);
+        let (id, node) = candidates.remove(best);
         chosen.push((*id, node));
     }
     chosen.into_iter().map(|(id, _)| id).collect()
 }
 
-/// The voter that should lead. Groups with the same voters take turns.
+/// Returns the voter that should lead the group. Leadership is assigned round-robin among groups with the
+/// same voters.
 pub fn preferred_leader(group: u16, voters: &BTreeSet<u64>) -> Option<u64> {
     if voters.is_empty() {
         return None;
@@ -57,7 +60,7 @@ pub fn preferred_leader(group: u16, voters: &BTreeSet<u64>) -> Option<u64> {
     voters.iter().nth(usize::from(group) % voters.len()).copied()
 }
 
-/// A pseudo-random number for each pair of group and member (the finalizer of SplitMix64).
+/// Returns a member's rendezvous hashing weight for a group, using the SplitMix64 finalizer as the hash.
 fn weight(group: u16, id: u64) -> u64 {
     let mut z = id ^ (u64::from(group) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

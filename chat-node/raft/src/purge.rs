@@ -1,7 +1,8 @@
-//! Purges entries that snapshots cover, but not before slow members have them.
+//! Purges log entries that snapshots cover, after waiting for slow members to receive them.
 //!
-//! A member that lacks a purged entry receives a snapshot. Its workers cannot skip entries, so it restarts, and all
-//! its clients have to reconnect. Followers keep the entries as well, since any of them may lead next.
+//! A member that is missing a purged entry receives a snapshot instead. Its workers cannot skip entries, so
+//! it restarts, and all its clients have to reconnect. Followers retain the entries as well, since any
+//! follower may become the next leader.
 
 use std::{
     collections::BTreeMap,
@@ -14,26 +15,29 @@ use openraft::{LogIdOptionExt, async_runtime::WatchReceiver};
 
 use crate::{group::Group, messages::LogEnd, node::Node, types::LogId};
 
-/// Nothing is kept for a member that makes no progress for so long: a single entry keeps all later files of the
-/// write-ahead log.
+/// How long a purge waits for a lagging member that makes no progress.
+///
+/// The wait is limited because one retained entry prevents the deletion of all later write-ahead log files.
 const STANDSTILL_LIMIT: Duration = Duration::from_secs(30);
 
-/// The purges that are not complete.
+/// The log purges that have been requested but not completed, by shard.
 #[derive(Default)]
 pub(crate) struct Purges(Mutex<BTreeMap<ShardId, Purge>>);
 
 struct Purge {
     upto: LogId,
-    /// Number of entries that were purged, and since when.
+    /// The number of entries that have been purged so far.
     done: u64,
     advanced_at: Duration,
 }
 
 impl Purge {
-    /// The number of entries to purge now, if each member that is waited for has `received` of them.
+    /// Advances the purge and returns the total number of entries that may be purged. `received` is the log
+    /// length of the slowest member.
     fn advance(&mut self, received: u64, now: Duration) -> u64 {
         if received > self.done {
-            (self.done, self.advanced_at) = (received, now);
+            self.done = received;
+            self.advanced_at = now;
         }
         if self.is_complete() || now >= self.advanced_at + STANDSTILL_LIMIT {
             self.done = self.upto.index + 1;
@@ -51,21 +55,23 @@ impl Purges {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes entries for [`Node::purge`]. Raft must know a snapshot that covers them.
+    /// Requests that [`Node::run_pending_purges`] purges the shard's log up to `upto`. Raft must already know
+    /// of a snapshot that covers these entries.
     pub(crate) fn request(&self, shard: ShardId, upto: LogId, now: Duration) {
         let mut pending = self.pending();
         let purge = pending.entry(shard).or_insert(Purge { upto, done: 0, advanced_at: now });
         purge.upto = purge.upto.max(upto);
     }
 
-    /// Whether the shard's log waits for a member, so that another snapshot would not shorten it.
+    /// Returns whether the shard has a purge that is waiting for a lagging member. If so, another snapshot
+    /// would not shorten the log.
     pub(crate) fn is_waiting(&self, shard: ShardId) -> bool {
         self.pending().contains_key(&shard)
     }
 }
 
 impl Node {
-    /// Carries out the requested purges as far as no member needs the entries.
+    /// Carries out the requested log purges, except for entries that a lagging member still needs.
     pub(crate) async fn purge(&self) {
         for (group, upto) in self.due_purges() {
             // Fails only if the group has stopped, and then the node stops as well.
@@ -95,22 +101,25 @@ impl Node {
         due
     }
 
-    /// For each member that answers and can catch up: the number of entries that it has of each shard.
+    /// Returns the per-shard log lengths of each member that purges must wait for. These are the reachable
+    /// members within the lag limit.
     fn members_to_wait_for(&self) -> Vec<Vec<u64>> {
         let lengths = |(member, ends): (u64, Vec<LogEnd>)| -> Vec<u64> {
             let of_group = |(group, end): (&Group, LogEnd)| acknowledged(group, member).unwrap_or(end.length);
             self.groups.iter().zip(ends).map(of_group).collect()
         };
         let can_catch_up = |lengths: &Vec<u64>| {
-            let lacks = |(group, length): (&Group, &u64)| group.log.inspect(|log| log.bytes_from(*length));
-            self.groups.iter().zip(lengths).map(lacks).sum::<usize>() <= self.settings.lag_limit_bytes
+            let missing_bytes =
+                |(group, length): (&Group, &u64)| group.log.inspect(|log| log.bytes_from(*length));
+            self.groups.iter().zip(lengths).map(missing_bytes).sum::<usize>() <= self.settings.lag_limit_bytes
         };
-        let answering = self.unsafe_recovery.reachable_members(self.now());
-        answering.into_iter().map(lengths).filter(can_catch_up).collect()
+        let reachable = self.unsafe_recovery.reachable_members(self.now());
+        reachable.into_iter().map(lengths).filter(can_catch_up).collect()
     }
 }
 
-/// The number of entries that a member has acknowledged to this node as the leader. Replication continues from there.
+/// Returns the number of entries that `member` has acknowledged, or `None` if this node is not replicating to
+/// it. Replication resumes after these entries.
 fn acknowledged(group: &Group, member: u64) -> Option<u64> {
     Some(group.raft.metrics().borrow_watched().replication.as_ref()?.get(&member)?.next_index())
 }

@@ -1,8 +1,7 @@
 //! Encodes the entries of a Raft group as records of the write-ahead log.
 //!
-//! The log of a standalone node holds entries in their own format, without a tag. They become the
-//! beginning of the group's log when the room gets more nodes. The write-ahead log numbers entries
-//! from 1, Raft from 0.
+//! A standalone node writes entries in their own format, without a tag. Those entries become the start of the
+//! group's log when the room gets more nodes. Indexes start at 1 in the write-ahead log, and at 0 in Raft.
 
 use bytes::Bytes;
 use chat_entry::entry::{DecodeError, Entry as StandaloneEntry};
@@ -11,19 +10,21 @@ use openraft::{EntryPayload, entry::RaftEntry};
 
 use crate::types::{Batch, CommittedLeaderId, Entry, LogId, Membership, Payload, Vote};
 
-/// First bytes of Raft's entries. The entries of a standalone node begin with their format number,
-/// which is far below these.
+/// The tag byte of a blank Raft entry.
+///
+/// All tags are at least 0x80, which distinguishes them from the format number at the start of a standalone
+/// node's entries.
 const BLANK: u8 = 0x80;
 const NORMAL: u8 = 0x81;
 const MEMBERSHIP: u8 = 0x82;
 
-/// A record of a group in the write-ahead log.
+/// A record that a Raft group writes to the write-ahead log.
 #[derive(Clone, Debug)]
 pub enum Record {
     Entry(Entry),
-    /// Drops the entries behind this one; all entries if `None`.
+    /// Removes all entries after this log ID, or every entry if `None`.
     Truncate(Option<LogId>),
-    /// Drops the entries up to this one: a snapshot covers them.
+    /// Removes all entries up to and including this log ID, because a snapshot covers them.
     Purge(LogId),
     Vote(Vote),
     Committed(LogId),
@@ -41,12 +42,12 @@ pub enum RecordError {
     Empty,
 }
 
-/// Raft's index of an entry of the write-ahead log.
+/// Converts a 1-based write-ahead log index to a 0-based Raft index.
 pub fn raft_index(index: u64) -> u64 {
     index.saturating_sub(1)
 }
 
-/// The write-ahead log's index of an entry of Raft.
+/// Converts a 0-based Raft index to a 1-based write-ahead log index.
 pub fn wal_index(index: u64) -> u64 {
     index + 1
 }
@@ -83,18 +84,18 @@ impl Record {
     }
 }
 
-/// Decodes a vote from the payload of its record.
+/// Decodes a Raft vote from the payload of a write-ahead log record.
 pub fn decode_vote(payload: &[u8]) -> Result<Vote, RecordError> {
     postcard::from_bytes(payload).map_err(RecordError::Unreadable)
 }
 
-/// Decodes an entry from its record.
+/// Decodes a Raft entry from a write-ahead log record.
 pub fn decode_entry(record: &OwnedRecord) -> Result<Entry, RecordError> {
     let log_id = log_id(record.term, raft_index(record.index));
     Ok(Entry { log_id, payload: decode(&record.payload)? })
 }
 
-/// Encodes an entry without its log id, which the record's header holds.
+/// Appends the encoded payload of an entry to `out`. The log ID is stored separately, in the record header.
 pub fn encode(payload: &Payload, out: &mut Vec<u8>) {
     match payload {
         EntryPayload::Blank => out.push(BLANK),

@@ -1,4 +1,4 @@
-//! Answers the requests of other nodes.
+//! Handles the requests of other chat nodes.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -30,17 +30,20 @@ use crate::{
     wire::{self, AppendAnswer},
 };
 
-/// The outcome of a proposal is unknown if it is not committed within this time.
+/// How long to wait for a proposal to be committed. After this timeout, its outcome is reported as unknown.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time to make this member the only voter of a shard.
+/// Timeout for the membership change that makes one member the only voter of a shard.
 pub(crate) const SOLE_VOTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
-    /// Answers a request of another node. The first poll submits the request to Raft, so that
-    /// requests keep their order.
+    /// Decodes and handles a request from a peer, and returns the encoded response.
+    ///
+    /// The request is submitted to Raft on the first poll of the future, which preserves the order of
+    /// requests.
     pub async fn handle(self: Arc<Self>, from: MemberId, body: Bytes) -> Reply {
         let (request, bytes) = (decode(&body), body.len());
-        // It keeps the whole buffer of the connection from being used again, and the answer may wait for the disk.
+        // `body` keeps the connection's whole buffer from being reused, and the response may have to wait for
+        // the disk.
         drop(body);
         let is_lazy = matches!(request, Ok(Request::LazyAppend(..)));
         let answer = match request {
@@ -56,7 +59,7 @@ impl Node {
         Reply(encode(&answer), if may_wait { Urgency::Lazy } else { Urgency::Prompt })
     }
 
-    /// Also called directly, for this node's requests to itself.
+    /// Handles a decoded request, either from a peer or from this node itself.
     pub(crate) async fn handle_request(&self, from: MemberId, request: Request) -> Answer {
         if matches!(request, Request::Append(..) | Request::LazyAppend(..) | Request::InstallSnapshot(..)) {
             self.acknowledged.wait_for_terms().await;
@@ -75,8 +78,8 @@ impl Node {
                 Err(failed) => failed,
             },
             Request::TransferLeader(group, rpc) => match self.find_group(group) {
-                // All voters are notified of a transfer: those that are not its target need not
-                // wait for the lease of the old leader.
+                // All voters are notified of a transfer, so that they need not wait for the old leader's
+                // lease to expire.
                 Ok(_) if rpc.to == self.me.0 && self.is_shutting_down() => {
                     Answer::TransferLeader(Err("this node is shutting down".to_owned()))
                 }
@@ -164,7 +167,8 @@ impl Node {
         or_failed(answer.map(Answer::Append))
     }
 
-    /// The group in which a candidate asks for this member's vote, and the request as Raft takes it.
+    /// Returns the group and the openraft request for an incoming vote request, or an error response if this
+    /// member must not vote.
     async fn find_voter(
         &self,
         group: u16,
@@ -178,7 +182,10 @@ impl Node {
         }
     }
 
-    /// Proposes a batch to Raft, if this node leads the shard.
+    /// Proposes a batch to Raft and waits until it is committed. Fails if this node is not the shard's
+    /// leader.
+    ///
+    /// `hint` lists the members whose clients are waiting for the batch. `None` means all members.
     async fn propose(&self, shard: ShardId, payload: Bytes, hint: Option<&[u64]>) -> Answer {
         let group = match self.find_group(shard.0) {
             Ok(group) => group,
@@ -196,7 +203,7 @@ impl Node {
         match hint {
             Some(members) => {
                 group.log.pacing.release(members);
-                // A quiet node would release the others late.
+                // An idle timer would release the appends for the other members too late.
                 self.timer.wake();
             }
             None => group.log.pacing.release_all(),
@@ -207,13 +214,13 @@ impl Node {
                 None => Answer::Failed("Raft returned no entry for the batch".to_owned()),
             },
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
-                // The lease may have lapsed, because the last heartbeat of a quiet group was not answered.
+                // The lease may have expired because the last heartbeat of an idle group got no response.
                 self.timer.wake();
                 Answer::NotLeader(forward.leader_id)
             }
             Ok(Err(error)) => Answer::Failed(error.to_string()),
             Err(_) => {
-                Answer::Failed(format!("a majority of the voters of shard {shard} did not answer in time"))
+                Answer::Failed(format!("a majority of the voters of shard {shard} did not respond in time"))
             }
         }
     }
@@ -224,7 +231,7 @@ impl Node {
         }
         let mut failure_detector = self.failure_detector();
         failure_detector.record_heartbeat(from.0, Some(heartbeat.incarnation), self.now());
-        // The leader evaluates the failure detector once per heartbeat of its own.
+        // The leader evaluates the failure detector only on its own heartbeats.
         let known = if from == self.me {
             failure_detector.evaluate(self.now())
         } else {
@@ -237,20 +244,22 @@ impl Node {
         }
     }
 
-    /// Handles the announcement of a node: a new one that wants to join, or a member that may have
-    /// moved.
+    /// Handles the announcement of a new node that wants to join, or of a member whose address may have
+    /// changed.
     async fn admit(&self, from: MemberId, announcement: Announcement) -> Answer {
         if !self.directory().leads(self.me.0) {
             return self.redirect_to_leader();
         }
         let Announcement { node, shards, cluster, has_log } = announcement;
-        let refuse = |reason: String| Answer::Refused(Refusal::Other(reason));
-        let own = self.groups.len() - 1;
-        if usize::from(shards) != own {
-            return refuse(format!("this room has {own} shards, the node is configured for {shards}"));
+        let reject = |reason: String| Answer::Refused(Refusal::Other(reason));
+        let room_shards = self.groups.len() - 1;
+        if usize::from(shards) != room_shards {
+            return reject(format!(
+                "this room has {room_shards} shards, the node is configured for {shards}"
+            ));
         }
         if cluster.is_some_and(|cluster| cluster != self.cluster.0) {
-            return refuse("the node's data belongs to another cluster of this room".to_owned());
+            return reject("the node's data belongs to another cluster of this room".to_owned());
         }
         let members = self.members();
         let known = members.get(&from.0);
@@ -260,12 +269,12 @@ impl Node {
         if known.is_none()
             && let Some((other, _)) = members.iter().find(|(_, other)| other.name == node.name)
         {
-            return refuse(format!(
+            return reject(format!(
                 "the member {other:016x} has the same name, {:?}: remove that member from the room first",
                 node.name
             ));
         }
-        // The voter rebalancing of the directory's group adds the node, or updates its description.
+        // The directory shard's voter rebalancing adds the node, or updates its description.
         self.announced().insert(from.0, Announced { node, was_member: known.is_some() });
         let mut failure_detector = self.failure_detector();
         failure_detector.record_heartbeat(from.0, None, self.now());
@@ -277,9 +286,11 @@ impl Node {
         })
     }
 
-    /// Answers a node that has a log but is in no membership. A member deletes its data when it
-    /// learns that it was removed. So only a leader that a majority has confirmed may answer that,
-    /// and only from a committed membership.
+    /// Responds to a node that has log entries but is not in the membership, telling it whether it was
+    /// removed.
+    ///
+    /// A removed member deletes its data. Removal is therefore reported only by a leader that a quorum has
+    /// confirmed, and only from a committed membership.
     async fn answer_unknown_member(&self, member: MemberId) -> Answer {
         let committed = match committed(self.directory()).await {
             Answer::Committed(committed) => committed,
@@ -299,12 +310,11 @@ impl Node {
         let leader = self.directory().leader().filter(|leader| *leader != self.me.0);
         match leader.and_then(|leader| self.members().remove(&leader)) {
             Some(node) => Answer::Redirect(node.address),
-            None => Answer::Failed("the room's directory has no leader at the moment".to_owned()),
+            None => Answer::Failed("the directory shard has no leader at the moment".to_owned()),
         }
     }
 
-    /// Marks a member as leaving. From then on the leaders of all groups give its votes to other
-    /// members.
+    /// Marks a member as leaving, after which the leaders of all groups replace it as a voter.
     async fn remove_member_here(&self, member: u64) -> Answer {
         if !self.directory().leads(self.me.0) {
             return Answer::NotLeader(self.directory().leader());
@@ -318,7 +328,7 @@ impl Node {
         }
         if others.values().all(|other| other.leaving) {
             return Answer::Refused(Refusal::Other(
-                "it is the last remaining member, and the room would end with it: add another member first"
+                "it is the last remaining member, and removing it would destroy the room: add another member first"
                     .to_owned(),
             ));
         }
@@ -331,16 +341,16 @@ impl Node {
         match time::timeout(COMMIT_TIMEOUT, self.directory().raft.change_membership(described, true)).await {
             Ok(Ok(_)) => Answer::Done,
             Ok(Err(error)) => Answer::Failed(error.to_string()),
-            Err(_) => Answer::Failed("a majority of the voters did not answer in time".to_owned()),
+            Err(_) => Answer::Failed("a majority of the voters did not respond in time".to_owned()),
         }
     }
 
-    /// The ends of this node's logs, one per shard.
+    /// Returns the end of each of this node's Raft logs, indexed by shard ID.
     pub(crate) fn log_ends(&self) -> Vec<LogEnd> {
         self.groups.iter().map(|group| group.log.inspect(end)).collect()
     }
 
-    /// Makes the sender the only voter of a group that this node leads.
+    /// Makes the member `from` the only voter and the leader of a group that this node leads.
     async fn make_sole_voter(&self, from: MemberId, shard: ShardId, group: &Group) -> Answer {
         if !group.leads(self.me.0) || !has_committed_in_term(&group.metrics()) {
             return Answer::NotLeader(group.leader());
@@ -348,12 +358,12 @@ impl Node {
         let voters = ChangeMembers::ReplaceAllVoters(BTreeSet::from([from.0]));
         match time::timeout(SOLE_VOTER_TIMEOUT, group.raft.change_membership(voters, true)).await {
             Ok(Ok(_)) if from == self.me => Answer::Done,
-            // A leader that has lost its vote would go on leading.
+            // Without a transfer, this node would remain the leader although it is no longer a voter.
             Ok(Ok(_)) => {
                 or_failed(self.transfer_leadership_to(shard, group, from.0).await.map(|()| Answer::Done))
             }
             Ok(Err(error)) => Answer::Failed(error.to_string()),
-            Err(_) => Answer::Failed("a majority of the voters did not answer in time".to_owned()),
+            Err(_) => Answer::Failed("a majority of the voters did not respond in time".to_owned()),
         }
     }
 
@@ -383,26 +393,27 @@ impl Node {
             Err(failed) => return failed,
         };
         let arrived = self.save_received(from, shard).await;
-        let (index, place) = match arrived {
+        let (index, last_included) = match arrived {
             Ok(arrived) => arrived,
             Err(reason) => return Answer::Failed(reason),
         };
-        let installed = group.raft.install_full_snapshot(vote, snapshot(index, place)).await;
+        let installed = group.raft.install_full_snapshot(vote, snapshot(index, last_included)).await;
         or_failed(installed.map(|SnapshotResponse { vote, .. }| Answer::SnapshotInstalled(vote.into())))
     }
 }
 
-fn snapshot(index: Index, place: LastIncluded) -> SnapshotOf<TypeConfig, StoredSnapshot> {
-    let LastIncluded { last, membership } = place;
+fn snapshot(index: Index, last_included: LastIncluded) -> SnapshotOf<TypeConfig, StoredSnapshot> {
+    let LastIncluded { last, membership } = last_included;
     let meta = SnapshotMeta { last_log_id: Some(last), last_membership: membership };
     SnapshotOf::<TypeConfig, StoredSnapshot> { meta, snapshot: StoredSnapshot(index) }
 }
 
-/// The index up to which the group has committed, confirmed by a majority.
+/// Returns a response with the group's commit index, after confirming the leadership with a quorum
+/// (ReadIndex).
 async fn committed(group: &Group) -> Answer {
-    // The member that asks will wait for these entries.
+    // The requester will wait for the committed entries, so stop delaying them.
     group.log.pacing.release_all();
-    // Raft would send a heartbeat to find out.
+    // ReadIndex would send a heartbeat, but this leader has paused its heartbeats.
     if group.timer.is_silent() {
         return Answer::NotLeader(None);
     }
@@ -410,7 +421,7 @@ async fn committed(group: &Group) -> Answer {
         Ok(Ok(linearizer)) => Answer::Committed(linearizer.read_log_id().index() + 1),
         Ok(Err(RaftError::APIError(_))) => Answer::NotLeader(group.leader()),
         Ok(Err(error)) => Answer::Failed(error.to_string()),
-        Err(_) => Answer::Failed("a majority of the voters did not answer in time".to_owned()),
+        Err(_) => Answer::Failed("a majority of the voters did not respond in time".to_owned()),
     }
 }
 

@@ -1,5 +1,7 @@
-//! The time of the entries that this node orders. A leader's clock may be wrong, so the nodes compare theirs: one that
-//! differs from most others uses their time.
+//! Provides the timestamps of the entries that this node appends as a leader.
+//!
+//! A leader's clock may be wrong, so the nodes compare their clocks. A node whose clock differs too much from
+//! the median uses the median instead.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,18 +14,21 @@ use crate::{
     node::Node,
 };
 
-/// Clocks that differ by less are not corrected: messages may take a while.
+/// Maximum clock skew that is left uncorrected, in milliseconds. It allows for network delays.
 const TOLERATED_MS: u64 = 30_000;
-/// Number of clocks of which the middle one is taken to be right.
+/// Minimum number of clocks, including this node's, that are needed to take a median.
 const NEEDED: usize = 3;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
-/// First interval until enough others have answered. It doubles, since a room may have fewer members.
+/// Initial retry interval while too few peers have reported their time. It doubles with each retry, since the
+/// room may simply have too few members.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// A proposal waits this long for the first comparison. Then the others cannot be reached, or are older programs.
+/// How long a proposal waits for the first clock comparison. After that, the peers are assumed to be
+/// unreachable or to run an older version.
 const FIRST_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The correction of this node's clock in milliseconds; `None` before the first comparison.
+/// The offset in milliseconds that is added to this node's clock to match its peers. Holds `None` until the
+/// clocks have been compared.
 pub(crate) struct RoomClock(watch::Sender<Option<i64>>);
 
 impl Default for RoomClock {
@@ -33,7 +38,7 @@ impl Default for RoomClock {
 }
 
 impl Node {
-    /// The time for an entry, in Unix milliseconds.
+    /// Returns the timestamp for a new entry in Unix milliseconds, corrected for this node's clock skew.
     pub(crate) async fn room_time_ms(&self) -> u64 {
         let known = *self.room_clock.0.borrow();
         let correction_ms = match known {
@@ -56,35 +61,41 @@ impl Node {
         })
     }
 
-    /// How far the clocks of other members are ahead of this node's, for those that answer in time. Returns as soon as
-    /// most members have.
+    /// Returns how many milliseconds each responding peer's clock is ahead of this node's clock.
+    ///
+    /// Stops waiting once enough peers have responded to form a majority.
     async fn clock_differences(&self) -> Vec<i64> {
         let others: Vec<_> = self.members().into_keys().filter(|id| *id != self.me.0).collect();
-        let most = others.len().div_ceil(2).max(NEEDED - 1);
+        let needed = others.len().div_ceil(2).max(NEEDED - 1);
         let ask = async |id| {
             let (asked_at, own_ms) = (self.now(), self.settings.clock.now_ms());
             let answer = self.ask(MemberId(id), &Request::Clock, ANSWER_TIMEOUT).await;
             let Answer::Clock(their_ms) = answer else { return None };
-            let half = (self.now().saturating_sub(asked_at) / 2).as_millis();
-            Some(their_ms.cast_signed() - own_ms.cast_signed() - i64::try_from(half).unwrap_or(0))
+            let half_round_trip_ms = (self.now().saturating_sub(asked_at) / 2).as_millis();
+            Some(
+                their_ms.cast_signed()
+                    - own_ms.cast_signed()
+                    - i64::try_from(half_round_trip_ms).unwrap_or(0),
+            )
         };
         let answers: FuturesUnordered<_> = others.into_iter().map(ask).collect();
-        answers.filter_map(std::future::ready).take(most).collect().await
+        answers.filter_map(std::future::ready).take(needed).collect().await
     }
 }
 
-/// Compares the clocks of the members, until it is dropped.
+/// Periodically compares this node's clock with its peers' clocks and updates the correction. Runs until it
+/// is dropped.
 pub(crate) async fn compare_clocks(node: Arc<Node>) {
     let mut interval = RETRY_INTERVAL;
     loop {
         let mut differences = node.clock_differences().await;
-        // This node's own.
+        // The offset of this node's own clock.
         differences.push(0);
         if differences.len() >= NEEDED {
             interval = COMPARE_INTERVAL;
             let correction_ms = correction(differences);
             let before_ms = node.room_clock.0.send_replace(Some(correction_ms)).unwrap_or(0);
-            // The correction itself differs a little each time.
+            // Compare only the signs, because the correction varies slightly between measurements.
             if before_ms.signum() != correction_ms.signum() {
                 report(correction_ms);
             }
@@ -94,10 +105,12 @@ pub(crate) async fn compare_clocks(node: Arc<Node>) {
     }
 }
 
-/// The correction that leads to the time of the middle clock. Of two middle ones, the nearer counts.
-fn correction(mut differences: Vec<i64>) -> i64 {
-    differences.sort_unstable();
-    let (low, high) = (differences[(differences.len() - 1) / 2], differences[differences.len() / 2]);
+/// Returns the median of the clock offsets in milliseconds, or 0 if the median is within the tolerated skew.
+///
+/// With an even number of offsets, the value closest to 0 between the two middle offsets is used.
+fn correction(mut offsets_ms: Vec<i64>) -> i64 {
+    offsets_ms.sort_unstable();
+    let (low, high) = (offsets_ms[(offsets_ms.len() - 1) / 2], offsets_ms[offsets_ms.len() / 2]);
     let middle = 0.clamp(low, high);
     if middle.unsigned_abs() > TOLERATED_MS { middle } else { 0 }
 }
@@ -105,14 +118,14 @@ fn correction(mut differences: Vec<i64>) -> i64 {
 fn report(correction_ms: i64) {
     let seconds = correction_ms.unsigned_abs() / 1000;
     match correction_ms {
-        0 => tracing::info!("the clock of this node is right again"),
+        0 => tracing::info!("this node's clock agrees with the other members again"),
         ..0 => tracing::warn!(
             seconds,
-            "the clock of this node is ahead of most others, whose time it uses for messages. Correct the clock"
+            "this node's clock is ahead of most other members, so their time is used for messages. Correct the clock"
         ),
         _ => tracing::warn!(
             seconds,
-            "the clock of this node is behind most others, whose time it uses for messages. Correct the clock"
+            "this node's clock is behind most other members, so their time is used for messages. Correct the clock"
         ),
     }
 }
@@ -124,14 +137,14 @@ mod tests {
     #[test]
     fn the_middle_clock_is_right() {
         const WEEK: i64 = 7 * 86_400_000;
-        // One of the others is wrong.
+        // One peer's clock is wrong.
         assert_eq!(correction(vec![0, WEEK, 20]), 0);
-        // This node is.
+        // This node's clock is wrong.
         assert_eq!(correction(vec![0, -WEEK, -WEEK - 400]), -WEEK);
         assert_eq!(correction(vec![WEEK, WEEK + 5, 0, 3 * WEEK, WEEK + 1]), WEEK + 1);
         // Two against two.
         assert_eq!(correction(vec![0, 100, WEEK, WEEK]), 0);
-        // Slightly different.
+        // The skew is within the tolerance.
         assert_eq!(correction(vec![0, 20_000, 21_000]), 0);
     }
 }

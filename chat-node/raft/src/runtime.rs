@@ -1,5 +1,5 @@
-//! The async runtime of Raft: tokio with a random number generator that can be seeded, so that
-//! simulations are reproducible.
+//! The async runtime for openraft: Tokio with a seedable random number generator, so that simulations are
+//! reproducible.
 
 use std::{cell::RefCell, time::Duration};
 
@@ -7,14 +7,14 @@ use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
 use rand::{SeedableRng, rngs::SmallRng};
 
-/// A time as Raft reports it.
+/// The instant type that openraft uses in its metrics.
 pub(crate) type Instant = TokioInstant;
 
 thread_local! {
     static SEEDED: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
 }
 
-/// Seeds the random numbers that Raft draws on this thread.
+/// Seeds the random number generator that openraft uses on the current thread.
 pub fn seed(seed: u64) {
     SEEDED.set(Some(SmallRng::seed_from_u64(seed)));
 }

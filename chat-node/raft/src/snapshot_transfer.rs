@@ -1,8 +1,9 @@
-//! Transfers snapshots between nodes: first the chunks that the receiver lacks, then the state,
-//! then the request to install it.
+//! Transfers snapshots between nodes: first the chunks that the receiver is missing, then the state, and
+//! finally the request to install the snapshot.
 //!
-//! Each node compacts history for itself, so two have few chunks in common. A receiver therefore asks for the catalog
-//! first, keeps its own segments, and then asks only for those with later messages.
+//! Each node compacts its history independently, so two nodes have few chunks in common. A receiver therefore
+//! requests the catalog (the list of segments) first. It keeps its own segments, and requests only the
+//! segments with later messages.
 
 use std::time::Duration;
 
@@ -17,19 +18,22 @@ use crate::{
     types::Vote,
 };
 
-/// Size of a piece. Other messages are sent between two pieces.
+/// Maximum number of snapshot bytes in one request. Splitting a snapshot lets other messages be sent in
+/// between.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Largest accepted state or chunk of a snapshot.
+/// Maximum accepted size of a snapshot's state, and of each of its chunks.
 const MAX_SNAPSHOT_BYTES: u64 = 4 << 30;
 
-/// Timeout of each request, apart from the time that the receiver's disk needs.
+/// Base timeout of each snapshot request. Time for the receiver's disk I/O is added to it.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The slowest disk that can receive a snapshot. Each retry would begin from the start.
+/// The lowest disk throughput that request timeouts allow for. A slower receiver may never finish, since each
+/// retry starts from the beginning.
 const MIN_DISK_BYTES_PER_SECOND: u64 = 1 << 20;
 
-/// Sends the newest snapshot of a shard, which covers `index` or more. Returns the receiver's vote. `call` is given the
-/// timeout of each request.
+/// Sends the latest snapshot of a shard to a peer, and returns the peer's vote.
+///
+/// Fails if the snapshot does not cover `index`. `call` sends one request with the given timeout.
 pub async fn send<F>(
     threads: &dyn Threads,
     store: &SnapshotStore,
@@ -49,14 +53,15 @@ where
     let place = LastIncluded::of(&snapshot).map_err(|error| error.to_string())?.encode();
     let Snapshot { meta, state, chunks, .. } = snapshot;
     let offer = SnapshotOffer { meta, place, chunks, state_bytes: state.len() as u64 };
-    // The receiver reads the chunks that it has.
+    // The receiver reads the chunks that it already has, which takes time.
     let timeout = disk_timeout(offer.chunks.iter().map(|chunk| chunk.bytes).sum());
-    let (rounds, offer) =
-        (1 + usize::from(catalog_of(&offer).is_some()), Request::SnapshotOffer(shard.0, offer));
-    let pieces = async |chunk: Option<ChunkRef>, bytes: &[u8]| {
+    // With a catalog, the first round transfers the catalog, and the second round the missing segments.
+    let rounds = 1 + usize::from(catalog_of(&offer).is_some());
+    let offer = Request::SnapshotOffer(shard.0, offer);
+    let send_pieces = async |chunk: Option<ChunkRef>, bytes: &[u8]| {
         for (piece, offset) in bytes.chunks(PIECE_BYTES).zip((0..).step_by(PIECE_BYTES)) {
             let piece = SnapshotPiece { chunk, offset, bytes: piece.to_vec().into() };
-            // The last one of a chunk is answered when the chunk is on the disk.
+            // The receiver responds to a chunk's last piece only after it has written the whole chunk.
             let timeout = disk_timeout(bytes.len() as u64);
             match call(&Request::SnapshotPiece(shard.0, piece), timeout).await? {
                 Answer::Done => {}
@@ -70,15 +75,15 @@ where
             Answer::MissingChunks(wanted) => wanted,
             other => return Err(describe_unexpected(&other)),
         };
-        // The newest first: they are the next that a compaction replaces.
+        // Send the latest chunks first, because compaction replaces them soonest.
         wanted.sort_by_key(|chunk| std::cmp::Reverse(chunk.last));
         for chunk in wanted {
             let bytes = read(threads, store, move |store| store.read_chunk(shard, &chunk)).await;
             let bytes = bytes.inspect_err(|_| store.suspect(shard, chunk))?;
-            pieces(Some(chunk), &bytes).await?;
+            send_pieces(Some(chunk), &bytes).await?;
         }
     }
-    pieces(None, &state).await?;
+    send_pieces(None, &state).await?;
     match call(&Request::InstallSnapshot(shard.0, vote.into()), disk_timeout(state.len() as u64)).await? {
         Answer::SnapshotInstalled(vote) => Ok(vote.into()),
         other => Err(describe_unexpected(&other)),
@@ -89,12 +94,12 @@ pub(crate) fn catalog_of(offer: &SnapshotOffer) -> Option<ChunkRef> {
     offer.chunks.first().copied().filter(ChunkRef::is_catalog)
 }
 
-/// Timeout of a request for which the receiver reads or writes this much.
+/// Returns the timeout for a request that makes the receiver read or write `bytes` bytes.
 fn disk_timeout(bytes: u64) -> Duration {
     ANSWER_TIMEOUT + Duration::from_secs(bytes / MIN_DISK_BYTES_PER_SECOND)
 }
 
-/// Reads from the disk in the background, so that Raft does not wait for it.
+/// Runs a read of the snapshot store on a background thread, so that it does not block Raft.
 async fn read<T: Send + 'static>(
     threads: &dyn Threads,
     store: &SnapshotStore,
@@ -108,11 +113,11 @@ async fn read<T: Send + 'static>(
 fn describe_unexpected(answer: &Answer) -> String {
     match answer {
         Answer::Failed(reason) => reason.clone(),
-        other => format!("unexpected answer: {other:?}"),
+        other => format!("unexpected response: {other:?}"),
     }
 }
 
-/// Receives the snapshots of a shard, one at a time.
+/// Receives a shard's snapshots from peers, one transfer at a time.
 pub struct SnapshotReceiver {
     store: SnapshotStore,
     shard: ShardId,
@@ -122,11 +127,13 @@ pub struct SnapshotReceiver {
 struct IncomingSnapshot {
     from: MemberId,
     offer: SnapshotOffer,
-    /// The offered catalog with this node's own segments, once it has arrived.
+    /// The offered list of history segments, merged with this node's own segments. `None` until the list has
+    /// been received.
     catalog: Option<Catalog>,
-    /// The cutoff that this node has chosen, if any.
+    /// The position up to which this node chose not to download the history. The default value if nothing is
+    /// skipped.
     skipped: Cutoff,
-    /// The chunk that is being received, and its bytes so far.
+    /// The chunk that is being received, and the bytes received so far.
     chunk: Option<(ChunkRef, Vec<u8>)>,
     state: Vec<u8>,
 }
@@ -136,8 +143,9 @@ impl SnapshotReceiver {
         Self { store, shard, incoming: None }
     }
 
-    /// Starts to receive a snapshot, in place of an unfinished one. Returns the chunks that this
-    /// node lacks, without the segments up to `skip`.
+    /// Starts receiving a snapshot, replacing any unfinished transfer.
+    ///
+    /// Returns the chunks that this node needs. History segments up to the position `skip` are left out.
     pub fn receive_offer(
         &mut self,
         from: MemberId,
@@ -162,37 +170,30 @@ impl SnapshotReceiver {
         store.expect(shard, offer.meta.index, offer.chunks.iter().copied().chain(own.files()));
         let absent = |chunks: &[ChunkRef]| store.absent(shard, chunks).map_err(|error| error.to_string());
         let mut skipped = Cutoff::default();
-        let (wanted, catalog) =
-            match catalog_of(&offer).map(|file| (file, Catalog::read(store, shard, &file))) {
-                None => (
-                    offer
-                        .chunks
-                        .iter()
-                        .copied()
-                        .filter(|chunk| store.read_chunk(shard, chunk).is_err())
-                        .collect(),
-                    None,
-                ),
-                Some((file, Err(_))) => (vec![file], None),
-                Some((_, Ok(offered))) => {
-                    let is_whole = absent(&own.files())?.is_empty();
-                    // If the sender lacks history too, an import has to fit to its cutoff.
-                    let skip = if offered.cutoff.is_none() { skip } else { Cutoff::default() };
-                    let mut catalog = if is_whole { offered.continuing(&own) } else { offered };
-                    let before = catalog.cutoff;
-                    catalog.release(skip);
-                    if catalog.cutoff != before {
-                        skipped = catalog.cutoff;
-                    }
-                    (
-                        absent(&catalog.files())?
-                            .into_iter()
-                            .filter(|chunk| offer.chunks.contains(chunk))
-                            .collect(),
-                        Some(catalog),
-                    )
+        let (wanted, catalog) = match catalog_of(&offer)
+            .map(|file| (file, Catalog::read(store, shard, &file)))
+        {
+            // Without a catalog, every chunk that cannot be read locally is needed.
+            None => {
+                let is_unreadable = |chunk: &ChunkRef| store.read_chunk(shard, chunk).is_err();
+                (offer.chunks.iter().copied().filter(is_unreadable).collect(), None)
+            }
+            // The catalog has not been received yet, so request it first.
+            Some((file, Err(_))) => (vec![file], None),
+            Some((_, Ok(offered))) => {
+                let has_all_own_files = absent(&own.files())?.is_empty();
+                // If the sender is missing history too, keep its cutoff, which a later import must match.
+                let skip = if offered.cutoff.is_none() { skip } else { Cutoff::default() };
+                let mut catalog = if has_all_own_files { offered.continuing(&own) } else { offered };
+                let previous_cutoff = catalog.cutoff;
+                catalog.release(skip);
+                if catalog.cutoff != previous_cutoff {
+                    skipped = catalog.cutoff;
                 }
-            };
+                let missing = absent(&catalog.files())?;
+                (missing.into_iter().filter(|chunk| offer.chunks.contains(chunk)).collect(), Some(catalog))
+            }
+        };
         self.incoming =
             Some(IncomingSnapshot { from, offer, catalog, skipped, chunk: None, state: Vec::new() });
         Ok(wanted)
@@ -201,33 +202,36 @@ impl SnapshotReceiver {
     pub fn receive_piece(&mut self, from: MemberId, piece: SnapshotPiece) -> Result<(), String> {
         let incoming = self.incoming.as_mut().filter(|incoming| incoming.from == from);
         let IncomingSnapshot { offer, chunk, state, .. } = incoming.ok_or("no snapshot was offered")?;
-        let SnapshotPiece { chunk: of, offset, bytes } = piece;
-        let Some(of) = of else {
+        let SnapshotPiece { chunk: chunk_ref, offset, bytes } = piece;
+        let Some(chunk_ref) = chunk_ref else {
             return append_piece(state, offset, &bytes, offer.state_bytes);
         };
-        if !offer.chunks.contains(&of) {
+        if !offer.chunks.contains(&chunk_ref) {
             return Err("the offered snapshot has no such chunk".to_owned());
         }
         let (_, so_far) = match chunk {
-            Some(present) if present.0 == of => present,
-            _ => chunk.insert((of, Vec::new())),
+            Some(present) if present.0 == chunk_ref => present,
+            _ => chunk.insert((chunk_ref, Vec::new())),
         };
-        append_piece(so_far, offset, &bytes, of.bytes)?;
-        if so_far.len() as u64 == of.bytes
-            && let Some((of, bytes)) = chunk.take()
+        append_piece(so_far, offset, &bytes, chunk_ref.bytes)?;
+        if so_far.len() as u64 == chunk_ref.bytes
+            && let Some((chunk_ref, bytes)) = chunk.take()
         {
-            self.store.receive_chunk(self.shard, &of, bytes).map_err(|error| error.to_string())?;
+            self.store.receive_chunk(self.shard, &chunk_ref, bytes).map_err(|error| error.to_string())?;
         }
         Ok(())
     }
 
-    /// The cutoff of the snapshot that is being received, and how far this node has chosen it. `None` without a catalog.
+    /// Returns two history positions of the incoming snapshot: up to where history is missing, and up to
+    /// where this node chose to skip it.
+    ///
+    /// Returns `None` if no list of history segments has been received.
     pub(crate) fn cutoffs(&self) -> Option<(Cutoff, Cutoff)> {
         let incoming = self.incoming.as_ref()?;
         Some((incoming.catalog.as_ref()?.cutoff, incoming.skipped))
     }
 
-    /// Saves a completely received snapshot. Returns its index and log position.
+    /// Saves a fully received snapshot, and returns its shard index and its position in the Raft log.
     pub fn complete(&mut self, from: MemberId) -> Result<(Index, LastIncluded), String> {
         let incoming = self.incoming.take().filter(|incoming| incoming.from == from);
         let IncomingSnapshot { mut offer, catalog, state, .. } = incoming.ok_or("no snapshot was offered")?;
@@ -236,7 +240,7 @@ impl SnapshotReceiver {
         }
         if let Some(catalog) = catalog {
             let (new, mut files) = (catalog.encode(), catalog.files());
-            // The sender may have lost a chunk. This node finds that out, and repairs it.
+            // The sender may have lost a chunk. This node detects that later and repairs it.
             let absent = self.store.absent(self.shard, &files).map_err(|error| error.to_string())?;
             files.retain(|file| offer.chunks.contains(file) || !absent.contains(file));
             files.push(new.reference());
@@ -254,9 +258,8 @@ impl SnapshotReceiver {
         }
         match self.store.receive(snapshot) {
             Ok(()) => Ok((meta.index, place)),
-            // An earlier transfer saved the snapshot, but its install request or the answer to that
-            // was lost. The present snapshot is as good, since snapshots hold committed entries
-            // only.
+            // An earlier transfer saved the snapshot, but its install request or the response was lost. The
+            // stored snapshot is just as good, since snapshots cover only committed entries.
             Err(SnapshotError::NotNewer { .. }) => {
                 let present = self.store.load(self.shard).map_err(|error| error.to_string())?;
                 let present = present.map(|loaded| loaded.snapshot);
@@ -271,10 +274,10 @@ impl SnapshotReceiver {
     }
 }
 
-fn append_piece(so_far: &mut Vec<u8>, offset: u64, bytes: &[u8], whole: u64) -> Result<(), String> {
-    if so_far.len() as u64 != offset || offset + bytes.len() as u64 > whole {
+fn append_piece(buffer: &mut Vec<u8>, offset: u64, bytes: &[u8], total_bytes: u64) -> Result<(), String> {
+    if buffer.len() as u64 != offset || offset + bytes.len() as u64 > total_bytes {
         return Err("a piece of the snapshot does not follow the one before it".to_owned());
     }
-    so_far.extend_from_slice(bytes);
+    buffer.extend_from_slice(bytes);
     Ok(())
 }

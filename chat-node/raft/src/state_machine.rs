@@ -1,10 +1,9 @@
-//! The state machine that Raft applies entries to: a queue of the shard's committed entries, which
-//! the node's workers read. The workers interpret the entries and make the snapshots; this module
-//! only tracks them.
+//! The state machine that Raft applies entries to. It is a queue of the shard's committed entries, which the
+//! node's workers read. The workers interpret the entries and take the snapshots, and this module only tracks
+//! them.
 //!
-//! The queue numbers the entries of the shard without gaps. Raft's own entries (memberships and
-//! blank ones) are not counted, so an entry's index in the shard differs from its index in Raft's
-//! log.
+//! The queue numbers the shard's entries without gaps. Raft's internal entries (membership and blank entries)
+//! are not counted, so an entry's *shard index* differs from its index in the Raft log.
 
 use std::{
     collections::VecDeque,
@@ -33,24 +32,26 @@ use crate::{
     types::{Appended, LogId, SnapshotMeta, StoredMembership, TypeConfig},
 };
 
-/// A group's committed entries. Clones share the same queue.
+/// The Raft state machine of a shard: a queue of committed entries that worker threads read. Clones share the
+/// same queue.
 #[derive(Clone)]
 pub struct StateMachine {
     shard: ShardId,
     state: Arc<Mutex<State>>,
-    /// Notified when any group of the node has applied something.
+    /// Notified whenever any group of the node has applied entries or installed a snapshot.
     applied_notify: Arc<Notify>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     applied: Option<LogId>,
-    /// Applied memberships, oldest first; the last one is in force. Older ones are kept while a
-    /// snapshot may need them.
+    /// The applied memberships, oldest first. The last one is current, and older ones are retained while a
+    /// future snapshot may need them.
     memberships: Vec<StoredMembership>,
-    /// The shard's last applied entry.
+    /// The shard index of the last applied entry. Unlike the Raft index, it does not count blank and
+    /// membership entries.
     last: Index,
-    /// The entries that are kept, without gaps. The last one is `last`.
+    /// The applied entries that have not been compacted yet, in order and without gaps.
     tail: VecDeque<Applied>,
     snapshot: Option<NewestSnapshot>,
 }
@@ -63,15 +64,15 @@ struct Applied {
     payload: Bytes,
 }
 
-/// The newest snapshot.
+/// The position of the shard's latest snapshot.
 #[derive(Clone, Debug)]
 struct NewestSnapshot {
     index: Index,
     last_included: LastIncluded,
 }
 
-/// Position of a snapshot in the group's log: the last entry that it includes, and the membership
-/// at that entry.
+/// The position of a snapshot in the Raft log: the last entry that it includes, and the membership at that
+/// entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastIncluded {
     pub last: LogId,
@@ -79,8 +80,10 @@ pub struct LastIncluded {
 }
 
 impl LastIncluded {
-    /// The position of a snapshot. The snapshot of a standalone node has none stored; its position
-    /// is the one that its last entry has in the group's log.
+    /// Decodes the Raft log position that is stored in a snapshot.
+    ///
+    /// A snapshot taken by a standalone node stores no position, so the position is derived from the
+    /// snapshot's index.
     pub fn of(snapshot: &Snapshot) -> Result<Self, postcard::Error> {
         if snapshot.place.is_empty() {
             let last = log_id(0, snapshot.meta.index.0.saturating_sub(1));
@@ -98,11 +101,12 @@ impl LastIncluded {
     }
 }
 
-/// A snapshot as Raft passes it around. Its bytes are on the disk already.
+/// The snapshot handle that is passed to openraft. It holds only the snapshot's index, because the data is
+/// already on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredSnapshot(pub Index);
 
-/// The requested entry was compacted.
+/// The error returned when a requested entry has been compacted into a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("entry {wanted} was compacted into a snapshot, the log begins at entry {oldest}")]
 pub struct Compacted {
@@ -111,7 +115,7 @@ pub struct Compacted {
 }
 
 impl StateMachine {
-    /// Starts from the newest snapshot, if there is one.
+    /// Creates a state machine that starts from `snapshot`, or empty if there is none.
     pub fn new(shard: ShardId, snapshot: Option<(Index, LastIncluded)>, applied_notify: Arc<Notify>) -> Self {
         let mut state = State::default();
         if let Some((index, last_included)) = snapshot {
@@ -130,9 +134,9 @@ impl StateMachine {
         Extent { first: state.oldest(), last: state.last, snapshot }
     }
 
-    /// The entries behind `after`, in order, up to about `bytes` bytes; at least one if there is
-    /// any.
-    pub fn range(&self, after: Index, bytes: usize) -> Result<Vec<StoredEntry>, Compacted> {
+    /// Returns the entries following the index `after`, up to a total of about `max_bytes`. At least one
+    /// entry is returned if any exists.
+    pub fn range(&self, after: Index, max_bytes: usize) -> Result<Vec<StoredEntry>, Compacted> {
         let state = self.state();
         let oldest = state.oldest();
         let wanted = Index(after.0 + 1);
@@ -144,7 +148,7 @@ impl StateMachine {
         let entries = state.tail.range(skip..).take_while(|applied| {
             let first = taken == 0;
             taken += applied.payload.len().max(1);
-            first || taken <= bytes
+            first || taken <= max_bytes
         });
         let stored = |applied: &Applied| StoredEntry {
             shard: self.shard,
@@ -155,8 +159,8 @@ impl StateMachine {
         Ok(entries.map(stored).collect())
     }
 
-    /// The position of a snapshot that includes everything up to this entry; `None` if it is not
-    /// known, or not any more.
+    /// Returns the Raft log position for a snapshot taken at `index`, or `None` if that entry is not applied
+    /// yet or was compacted.
     pub fn last_included_at(&self, index: Index) -> Option<LastIncluded> {
         let state = self.state();
         let last = state.tail.iter().rfind(|applied| applied.index == index)?.log_id;
@@ -165,31 +169,33 @@ impl StateMachine {
         Some(LastIncluded { last, membership: membership.unwrap_or_default() })
     }
 
-    /// The last applied entry and its position; `None` if nothing was applied yet.
+    /// Returns the last applied shard index and the corresponding Raft log position, or `None` if nothing has
+    /// been applied.
     pub fn last_included(&self) -> Option<(Index, LastIncluded)> {
         let state = self.state();
         let membership = state.memberships.last().cloned().unwrap_or_default();
         Some((state.last, LastIncluded { last: state.applied?, membership }))
     }
 
-    /// Whether the last applied entry is one of Raft's own, and no snapshot covers it.
+    /// Returns whether the last applied entry is a blank or membership entry that no snapshot covers.
     pub(crate) fn ends_with_raft_entry(&self) -> bool {
         let state = self.state();
         let covered = state.snapshot.as_ref().map(|newest| newest.last_included.last);
         state.applied > state.tail.back().map(|applied| applied.log_id).max(covered)
     }
 
-    /// Records that a snapshot was saved. Returns the position of the previous snapshot: entries up
-    /// to there are not needed any more.
+    /// Records a new snapshot, and drops the entries that the previous snapshot covers.
+    ///
+    /// Returns the last log ID of the previous snapshot, up to which the Raft log can be purged.
     pub fn snapshot_saved(&self, index: Index, last_included: LastIncluded) -> Option<LogId> {
         let mut state = self.state();
-        let before = state.snapshot.replace(NewestSnapshot { index, last_included });
-        if let Some(before) = &before {
-            let gone = state.tail.partition_point(|applied| applied.index <= before.index);
+        let previous = state.snapshot.replace(NewestSnapshot { index, last_included });
+        if let Some(previous) = &previous {
+            let gone = state.tail.partition_point(|applied| applied.index <= previous.index);
             state.tail.drain(..gone);
-            state.forget_memberships(&before.last_included.last);
+            state.forget_memberships(&previous.last_included.last);
         }
-        before.map(|before| before.last_included.last)
+        previous.map(|previous| previous.last_included.last)
     }
 }
 
@@ -198,7 +204,7 @@ impl State {
         self.tail.front().map_or(Index(self.last.0 + 1), |applied| applied.index)
     }
 
-    /// Continues behind a snapshot that includes everything up to `index`.
+    /// Resets the state to a snapshot that covers all entries up to `index`.
     fn reset_to(&mut self, index: Index, last_included: LastIncluded) {
         self.applied = Some(last_included.last);
         self.memberships = vec![last_included.membership.clone()];
@@ -207,7 +213,7 @@ impl State {
         self.snapshot = Some(NewestSnapshot { index, last_included });
     }
 
-    /// Drops memberships that no snapshot behind this position needs.
+    /// Drops the memberships that had already been replaced at the log ID `last`.
     fn forget_memberships(&mut self, last: &LogId) {
         let in_force =
             self.memberships.iter().rposition(|membership| membership.log_id().as_ref() <= Some(last));
@@ -261,7 +267,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.clone()
     }
 
-    /// The receiver of the snapshot has written its bytes to the disk already.
+    /// Resets the state machine to a received snapshot. The snapshot's data has already been written to disk.
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
@@ -277,7 +283,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             index
         };
         let mut state = self.state();
-        // At startup this is the snapshot that the state machine began with.
+        // At startup, Raft installs the snapshot that the state machine was created from, which is skipped.
         if state.applied < Some(last) {
             state.reset_to(index, LastIncluded { last, membership: meta.last_membership.clone() });
             self.applied_notify.notify_one();
@@ -300,7 +306,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     type SnapshotData = StoredSnapshot;
 
-    /// Returns the newest snapshot. Raft asks only after a worker has made one.
+    /// Returns the latest existing snapshot instead of building one. A build is only triggered after a worker
+    /// has saved a snapshot.
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, StoredSnapshot>, io::Error> {
         let current = <Self as RaftStateMachine<TypeConfig>>::get_current_snapshot(self).await?;
         current.ok_or_else(|| io::Error::other("no worker has made a snapshot yet"))

@@ -1,4 +1,4 @@
-//! Implements the store of the shared log on top of this node's Raft groups.
+//! Implements the shared log's `Store` trait on top of this node's Raft groups.
 
 use std::{
     sync::{
@@ -31,14 +31,14 @@ use crate::{
     types::LogId,
 };
 
-/// Bytes to read from a shard at a time.
+/// Maximum number of bytes read from one shard at a time.
 const READ_BYTES: usize = 1 << 20;
-/// Time to transfer leadership at shutdown.
+/// Timeout for transferring leadership at shutdown.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct RaftStore {
     node: Arc<Node>,
-    /// Every member understands them.
+    /// Whether all members support `ProposeWithHint` requests, so that this node may send them.
     sends_hints: AtomicBool,
 }
 
@@ -87,7 +87,7 @@ impl Store for RaftStore {
                 Reason::DiskFull,
                 format!("the disk of the leader of shard {shard} is full"),
             )),
-            Ok(other) => Err(StoreError::Unavailable(format!("unexpected answer: {other:?}"))),
+            Ok(other) => Err(StoreError::Unavailable(format!("unexpected response: {other:?}"))),
             Err(reason) => Err(StoreError::Unavailable(reason)),
         }
     }
@@ -105,7 +105,8 @@ impl Store for RaftStore {
         read(&self.node, shard, after, bytes)
     }
 
-    /// Saves a snapshot. Each node stores its own, next to its own log.
+    /// Saves a snapshot to this node's disk, and schedules a purge of the log entries that are no longer
+    /// needed.
     async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
         let shard = snapshot.meta.shard;
         let given = snapshot.meta.index;
@@ -114,10 +115,10 @@ impl Store for RaftStore {
         if given > extent.last {
             return Err(SnapshotError::BeyondEnd { shard, given, last: extent.last });
         }
-        let Some(place) = group.state_machine.last_included_at(given) else {
+        let Some(last_included) = group.state_machine.last_included_at(given) else {
             return Err(SnapshotError::NotNewer { shard, given, present: extent.snapshot });
         };
-        let new = NewSnapshot { place: place.encode(), ..snapshot };
+        let new = NewSnapshot { place: last_included.encode(), ..snapshot };
         let catalog = self.node.admit_snapshot(&new)?;
         let store = self.node.snapshots.clone();
         let saved = threads::run(&*self.node.settings.threads, move || store.save(&new)).await;
@@ -127,20 +128,20 @@ impl Store for RaftStore {
             _ => {}
         }
         let saved = saved.unwrap_or(Err(SnapshotError::Stopped))?;
-        let last = place.last;
-        let before = group.state_machine.snapshot_saved(given, place);
+        let last = last_included.last;
+        let previous_snapshot_end = group.state_machine.snapshot_saved(given, last_included);
         if self.node.disk_health.is_full() {
             group.log.submit_purge(last);
         }
-        // These fail only if the group has stopped, and then the node stops as well.
+        // This fails only if the group has stopped, and then the node stops as well.
         if group.raft.trigger().snapshot().await.is_ok() {
-            // Entries that the previous snapshot covers are needed only by a node that was away for
-            // long, and that node receives the snapshot instead. If this shard prevents the
-            // deletion of an old file, everything up to the new snapshot is purged.
+            // Normally purge only up to the previous snapshot. A node that needs older entries was away for a
+            // long time, and receives the snapshot instead. If this shard prevents the deletion of an old log
+            // file, purge up to the new snapshot.
             let upto = if self.node.disk_health.compaction_blocked_by() == Some(shard.0) {
                 Some(last)
             } else {
-                before
+                previous_snapshot_end
             };
             if let Some(upto) = upto {
                 self.purge(shard, last.index, upto).await;
@@ -159,7 +160,7 @@ impl Store for RaftStore {
             Ok(Answer::Heartbeat(live_members)) => (live_members, false),
             Ok(Answer::HeartbeatDiskFull(live_members)) => (live_members, true),
             Ok(other) => {
-                return Err(StoreError::Unavailable(format!("unexpected answer: {other:?}")));
+                return Err(StoreError::Unavailable(format!("unexpected response: {other:?}")));
             }
             Err(reason) => return Err(StoreError::Unavailable(reason)),
         };
@@ -170,7 +171,8 @@ impl Store for RaftStore {
         }
         if full {
             let reason =
-                "the disk of the directory's leader is full, and no other member takes over".to_owned();
+                "the disk of the directory shard's leader is full, and no other member has taken over"
+                    .to_owned();
             return Err(StoreError::Refused(Reason::DiskFull, reason));
         }
         Ok(Heartbeat { leads, alive, is_full: false })
@@ -205,7 +207,11 @@ impl Store for RaftStore {
 }
 
 impl RaftStore {
-    /// The members that a hint names. `None` stands for all, also if it names a node that has only just started.
+    /// Returns the IDs of the members that `hint` lists as recipients of a proposal, or `None` to notify all
+    /// members.
+    ///
+    /// The result is also `None` if hints are disabled, or a listed node has only just started and is not
+    /// known yet.
     fn members_of(&self, hint: &Hint) -> Option<Vec<u64>> {
         let (Hint::Nodes(nodes), true) = (hint, self.sends_hints.load(Ordering::Relaxed)) else {
             return None;
@@ -215,8 +221,8 @@ impl RaftStore {
         nodes.iter().map(|node| live.iter().find_map(|(id, live)| (live == node).then_some(*id))).collect()
     }
 
-    /// Purges a shard without new entries that prevents the deletion of an old file although its
-    /// snapshot covers all of it.
+    /// Requests a purge of the shard that prevents deleting the oldest log file, if a snapshot already covers
+    /// all of the shard's entries.
     fn purge_pinning_shard(&self) {
         let Some(shard) = self.node.disk_health.compaction_blocked_by().map(ShardId) else { return };
         let Some(group) = self.node.group(shard) else { return };
@@ -233,25 +239,29 @@ impl RaftStore {
         }
     }
 
-    /// A snapshot ends at an entry of the shard, so none can cover an election or a change of voters that came last. An empty
-    /// entry lets it. All such shards get one, since they would keep the same file one after the other.
+    /// Proposes an empty entry to each shard whose log ends with a blank or membership entry.
+    ///
+    /// A snapshot must end at a normal entry, so it could not cover those entries otherwise. All such shards
+    /// are handled at once, because each would in turn prevent deleting the same log file.
     fn cover_raft_entries(&self) {
         let groups = self.node.shards().zip(&self.node.groups);
         for (shard, _) in groups.filter(|(_, group)| group.state_machine.ends_with_raft_entry()) {
             let node = Arc::clone(&self.node);
             let request = move || Request::Propose(shard.0, Entry::encode_proposals(&[]).into());
-            // The next heartbeat repeats it if necessary.
+            // If this fails, the next heartbeat retries it.
             tokio::spawn(async move { ask_leader(&node, shard, request, APPEND_TIMEOUT).await.is_ok() });
         }
     }
 
-    /// Purges the log once Raft knows the snapshot, since Raft purges only what a known snapshot
-    /// covers.
-    async fn purge(&self, shard: ShardId, snapshot: u64, upto: LogId) {
+    /// Waits until Raft has registered the snapshot at `snapshot_index`, and then purges the log up to
+    /// `upto`.
+    ///
+    /// Raft purges only entries that a registered snapshot covers.
+    async fn purge(&self, shard: ShardId, snapshot_index: u64, upto: LogId) {
         let Some(group) = self.node.group(shard) else { return };
         let mut metrics = group.raft.metrics();
         let known = async {
-            while metrics.borrow_and_update().snapshot.is_none_or(|newest| newest.index < snapshot) {
+            while metrics.borrow_and_update().snapshot.is_none_or(|newest| newest.index < snapshot_index) {
                 if metrics.changed().await.is_err() {
                     return;
                 }
@@ -273,10 +283,10 @@ fn read(node: &Node, shard: ShardId, after: Index, bytes: usize) -> Result<Vec<S
     })
 }
 
-/// Reads all committed entries as they are applied on this node.
+/// Reads the committed entries of all shards as they are applied on this node.
 pub struct RaftReader {
     node: Arc<Node>,
-    /// The last entry of each shard that was returned.
+    /// The index of the last entry returned for each shard.
     after: Vec<Index>,
 }
 
@@ -289,7 +299,8 @@ impl Reader for RaftReader {
                 if let Some(last) = read.last() {
                     *after = last.index;
                     if shard.is_directory() {
-                        // A session may have opened, on a node that lacks the newest messages of its channels.
+                        // The entries may have opened a session on a node that is missing the latest messages
+                        // of the session's channels, so stop delaying appends.
                         self.node.groups.iter().for_each(|group| group.log.pacing.release_all());
                     }
                 }
@@ -298,7 +309,7 @@ impl Reader for RaftReader {
             if !entries.is_empty() {
                 return Ok(entries);
             }
-            // Returns at once if something was applied since the check above.
+            // Returns immediately if entries were applied since the check above.
             self.node.applied_notify.notified().await;
         }
     }

@@ -1,4 +1,4 @@
-//! Where blocking disk work runs: on system threads, or within a step of the simulation.
+//! Runs blocking disk work, either on operating system threads or within a step of the simulation.
 
 use std::{io, thread::JoinHandle};
 
@@ -6,25 +6,26 @@ use futures::future::BoxFuture;
 use tokio::{runtime, sync::oneshot};
 
 pub trait Threads: Send + Sync {
-    /// Runs the log's writer until it ends. Dropping the returned value waits for that end.
+    /// Spawns the write-ahead log's writer task. Dropping the returned guard blocks until the task has
+    /// finished.
     fn run_writer(&self, writer: BoxFuture<'static, ()>) -> io::Result<Box<dyn Send + Sync>>;
 
-    /// Runs blocking work in the background.
+    /// Runs blocking work in the background, without waiting for it.
     fn run(&self, work: Box<dyn FnOnce() + Send>);
 }
 
-/// Runs blocking work in the background and returns its result; `None` if it panicked.
+/// Runs blocking work in the background and returns its result, or `None` if it panicked.
 pub async fn run<T: Send + 'static>(
     threads: &dyn Threads,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
-    let (answer, done) = oneshot::channel();
+    let (result_tx, done) = oneshot::channel();
     // The caller may have stopped waiting.
-    threads.run(Box::new(move || drop(answer.send(work()))));
+    threads.run(Box::new(move || drop(result_tx.send(work()))));
     done.await.ok()
 }
 
-/// The threads of the operating system.
+/// The [`Threads`] implementation that uses operating system threads.
 pub struct SystemThreads;
 
 impl Threads for SystemThreads {
@@ -45,7 +46,7 @@ struct JoinOnDrop(Option<JoinHandle<()>>);
 impl Drop for JoinOnDrop {
     fn drop(&mut self) {
         if let Some(thread) = self.0.take() {
-            // If it panicked, the panic hook has reported it already.
+            // If the thread panicked, the panic hook has already reported it.
             let _ = thread.join();
         }
     }

@@ -1,8 +1,9 @@
-//! The one timer of all groups of a node. It sends the heartbeats of leaders, and runs Raft's own timers, which
-//! wake each group 20 times a second, only while an election may be due.
+//! The timer that all Raft groups of a node share. It triggers the heartbeats of leaders. It also enables
+//! openraft's own ticks, which wake each group 20 times a second, but only while an election may be due.
 //!
-//! It decides when Raft acts, never what Raft accepts: heartbeats are Raft's own, so nodes of every version
-//! understand them. All groups send theirs at the same moment, and thereby in one packet for each member.
+//! The timer decides when Raft acts, never what Raft accepts. The heartbeats are ordinary Raft heartbeats, so
+//! nodes of every version understand them. All groups send their heartbeats at the same moment, so that they
+//! share one packet per member.
 
 use std::{
     collections::BTreeSet,
@@ -22,34 +23,37 @@ use crate::{
     runtime::{Instant, Runtime},
 };
 
-/// Time after a leader's last message from which Raft's timer runs: one of its ticks before the earliest election.
+/// Time since the leader's last message after which openraft's ticks are enabled. This is one tick before the
+/// earliest possible election.
 const TICK_AFTER: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS.0 + ELECTION_TIMEOUT_MS.1 - 50);
-/// Time after a leader's last message during which Raft votes for nobody else.
+/// How long after the leader's last message a follower rejects other candidates.
 const LEASE: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS.1);
 
 pub(crate) struct Timer {
     origin: Instant,
-    /// No group needs more than the slow beat.
+    /// Whether all groups are idle, so that the timer can run at the longer idle interval.
     is_quiet: watch::Sender<bool>,
 }
 
-/// The part of the timer that belongs to one group.
+/// The heartbeat and election timing state of one Raft group.
 #[derive(Default)]
 pub(crate) struct GroupTimer(Mutex<GroupState>);
 
 #[derive(Default)]
 struct GroupState {
-    /// Arrival of the last message that Raft has accepted from a leader.
+    /// When the last message that Raft accepted from a leader arrived.
     leader_heard_at: Option<Instant>,
-    /// Arrival of the last entries, until their leader is overdue.
+    /// When entries last arrived from the leader. Cleared when the leader's silence triggers an election.
     entries_heard_at: Option<Instant>,
-    /// While this node leads.
+    /// The heartbeat schedule, or `None` if this node is not the leader.
     heartbeats: Option<Heartbeats>,
 }
 
 impl GroupState {
-    /// The end of the lease of a leader that owes a heartbeat at every beat until then. That of a quiet group lapses with
-    /// a single late heartbeat, which is no reason for an election.
+    /// Returns when the leader's lease expires and an early election should start, or `None` if the group is
+    /// idle by then.
+    ///
+    /// An idle group's lease expires after a single late heartbeat, which does not justify an election.
     fn overdue_at(&self, last_contact: Instant) -> Option<Instant> {
         let busy_until = self.entries_heard_at? + QUIET_AFTER;
         Some(last_contact + LEASE).filter(|end| *end < busy_until)
@@ -65,13 +69,15 @@ impl Timer {
         *self.is_quiet.borrow()
     }
 
-    /// Ends the slow beat at once.
+    /// Wakes an idle timer immediately, so that it does not wait for the longer idle interval.
     pub(crate) fn wake(&self) {
         self.is_quiet.send_if_modified(std::mem::take);
     }
 
-    /// Waits for the next multiple of `interval`, or on a quiet node for the beat that follows it. Periodic tasks that
-    /// wait like this wake the thread together, and waking it costs more than their work.
+    /// Sleeps until the next multiple of `interval`. On an idle node, the deadline is rounded up to the next
+    /// idle heartbeat.
+    ///
+    /// This aligns periodic tasks so that they share a wakeup, which costs more than their work.
     pub(crate) async fn every(&self, interval: Duration) {
         let due = self.next(Instant::now(), interval);
         let at = if self.is_quiet() { self.next(due - Duration::from_nanos(1), QUIET_BEAT) } else { due };
@@ -101,64 +107,69 @@ impl GroupTimer {
         self.state().leader_heard_at.is_some_and(|at| at + within > Instant::now())
     }
 
-    /// Whether this node leads, and sends no heartbeats so that the others can replace it.
+    /// Returns whether this node is a leader that lost its quorum and has paused its heartbeats, so that
+    /// another member can be elected.
     pub(crate) fn is_silent(&self) -> bool {
         self.state().heartbeats.as_ref().is_some_and(Heartbeats::is_silent)
     }
 }
 
 impl Node {
-    /// To be called when a group has dropped the lease of its leader, which brings an election forward.
+    /// Wakes the timer so that the group can hold an election early. Call this after the group has dropped
+    /// its leader's lease.
     pub(crate) fn expect_election(&self, group: &Group) {
         group.timer.state().leader_heard_at = None;
         self.timer.wake();
     }
 }
 
-/// A group's needs from the timer.
+/// The actions that the timer must take for one Raft group.
 struct Needs {
-    heartbeat: bool,
-    ticks: bool,
+    send_heartbeat: bool,
+    enable_ticks: bool,
     election: Option<Absence>,
-    /// When to look again at the latest; `None` for the next beat.
-    rests_until: Option<Instant>,
+    /// The latest time at which the timer must check the group again. `None` means at the next heartbeat
+    /// interval.
+    next_check_at: Option<Instant>,
 }
 
 fn needs(group: &Group, now: Instant, next: NextBeats) -> Needs {
     let metrics = group.raft.metrics();
     let metrics = metrics.borrow_watched();
     let mut state = group.timer.state();
-    // Only a leader replicates.
+    // Only a leader has replication metrics.
     if metrics.replication.is_some() {
         let heartbeats = state.heartbeats.get_or_insert_with(|| Heartbeats::new(now));
-        let heartbeat = heartbeats.beat((&*metrics).into(), now, next);
+        let send_heartbeat = heartbeats.beat((&*metrics).into(), now, next);
         return Needs {
-            heartbeat,
-            ticks: false,
+            send_heartbeat,
+            enable_ticks: false,
             election: None,
-            rests_until: heartbeats.is_quiet().then_some(next.quiet_beat),
+            next_check_at: heartbeats.is_quiet().then_some(next.quiet_beat),
         };
     }
     state.heartbeats = None;
-    // A sole voter takes over at once, also from a leader that is alive.
+    // A sole voter takes over immediately, even from a leader that is still alive.
     if metrics.membership_config.voter_ids().eq([metrics.id]) {
         state.leader_heard_at = None;
     }
-    let rests_until = state.leader_heard_at.map(|at| at + TICK_AFTER).filter(|until| *until > now);
-    let mut needs = Needs { heartbeat: false, ticks: rests_until.is_none(), election: None, rests_until };
+    let next_check_at = state.leader_heard_at.map(|at| at + TICK_AFTER).filter(|until| *until > now);
+    let mut actions =
+        Needs { send_heartbeat: false, enable_ticks: next_check_at.is_none(), election: None, next_check_at };
     if let Some(contact) = metrics.last_leader_contact
         && let Some(overdue_at) = state.overdue_at(*contact)
     {
         if overdue_at > now {
-            needs.rests_until = rests_until.min(Some(overdue_at));
+            actions.next_check_at = next_check_at.min(Some(overdue_at));
         } else {
-            (needs.election, state.entries_heard_at) = (Some(Absence::SilentSince(*contact)), None);
+            actions.election = Some(Absence::SilentSince(*contact));
+            state.entries_heard_at = None;
         }
     }
-    needs
+    actions
 }
 
-/// None while the membership changes.
+/// Returns the IDs of the group's learners, or an empty set while a membership change is in progress.
 fn learners(group: &Group) -> BTreeSet<u64> {
     let metrics = group.raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -166,7 +177,7 @@ fn learners(group: &Group) -> BTreeSet<u64> {
     metrics.membership_config.membership().non_write_voter_ids().filter(|_| is_settled).collect()
 }
 
-/// Runs until it is dropped.
+/// Drives the heartbeats and election timeouts of all of the node's groups. Runs until it is dropped.
 pub(crate) async fn run_timer(node: Arc<Node>) {
     let timer = &node.timer;
     let mut woken = timer.is_quiet.subscribe();
@@ -174,25 +185,28 @@ pub(crate) async fn run_timer(node: Arc<Node>) {
     loop {
         let now = Instant::now();
         let next = NextBeats { beat: timer.next(now, BEAT), quiet_beat: timer.next(now, QUIET_BEAT) };
-        let (mut wake_at, mut is_quiet) = (next.quiet_beat, true);
-        // The timer also looks between two beats.
+        let mut wake_at = next.quiet_beat;
+        let mut is_quiet = true;
+        // The loop may also run between two heartbeats, but each interval must be started only once.
         if paced_beat.replace(next.beat) != Some(next.beat) {
-            node.groups.iter().for_each(|group| group.log.pacing.beat(|| learners(group)));
+            for group in &node.groups {
+                group.log.pacing.beat(|| learners(group));
+            }
             node.journal.submit_deferred();
         }
         for (shard, group) in node.shards().zip(&node.groups) {
             is_quiet &= !group.log.pacing.may_hold();
-            let Needs { heartbeat, ticks, election, rests_until } = needs(group, now, next);
-            if let Some(absence) = election {
-                tokio::spawn(stand_for_election(Arc::clone(&node), shard, absence));
+            let Needs { send_heartbeat, enable_ticks, election, next_check_at } = needs(group, now, next);
+            if let Some(failure) = election {
+                tokio::spawn(stand_for_election(Arc::clone(&node), shard, failure));
             }
-            group.raft.runtime_config().tick(ticks);
-            if heartbeat {
+            group.raft.runtime_config().tick(enable_ticks);
+            if send_heartbeat {
                 // Fails only if the group has stopped, and then the node stops as well.
                 let _ = group.raft.trigger().heartbeat().await;
             }
-            is_quiet &= rests_until.is_some();
-            wake_at = wake_at.min(rests_until.unwrap_or(next.beat));
+            is_quiet &= next_check_at.is_some();
+            wake_at = wake_at.min(next_check_at.unwrap_or(next.beat));
         }
         if !is_quiet {
             wake_at = wake_at.min(next.beat);
@@ -212,7 +226,7 @@ mod tests {
         let written = Instant::now();
         let state = GroupState { entries_heard_at: Some(written), ..GroupState::default() };
         assert_eq!(state.overdue_at(written + BEAT), Some(written + BEAT + LEASE));
-        assert_eq!(state.overdue_at(written + QUIET_AFTER - BEAT), None, "the next beat is a quiet one");
+        assert_eq!(state.overdue_at(written + QUIET_AFTER - BEAT), None, "the group is idle by then");
         assert_eq!(GroupState::default().overdue_at(written), None);
     }
 }

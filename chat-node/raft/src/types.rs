@@ -1,4 +1,4 @@
-//! The type configuration of openraft: the types of its logs, votes and members.
+//! The type configuration for openraft: the types of log entries, votes and members.
 
 use std::fmt;
 
@@ -12,11 +12,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::runtime::Runtime;
 
-/// The types of a Raft group.
+/// The openraft type configuration that all Raft groups use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TypeConfig;
 
-/// At most one leader per term, so a log id is a term and an index, as in the write-ahead log.
+/// The standard Raft leader ID, which allows at most one leader per term. A log ID is then a term and an
+/// index, as in the write-ahead log.
 pub type LeaderId = leader_id_std::LeaderId<u64, u64>;
 pub type Vote = openraft::impls::Vote<LeaderId>;
 pub type CommittedLeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
@@ -51,12 +52,12 @@ impl RaftTypeConfig for TypeConfig {
     type ErrorSource = BoxedErrorSource;
 }
 
-/// Proposals that a node appends together. Raft does not interpret them.
+/// The application data of a Raft entry: a batch of proposals that is opaque to Raft.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
-    /// Time by the clock of the leader that ordered the batch.
+    /// The time at which the leader appended the batch, in Unix milliseconds.
     pub time_ms: u64,
-    /// Encoded by [`chat_entry::entry::Entry::encode_proposals`].
+    /// The proposals, encoded by [`chat_entry::entry::Entry::encode_proposals`].
     pub payload: Bytes,
 }
 
@@ -72,9 +73,10 @@ impl fmt::Display for Batch {
     }
 }
 
-/// The shard's index of an applied batch; `None` if the Raft entry is not an entry of the shard.
-/// Raft's own entries (blank ones and memberships) are not counted, so that a shard's entries are
-/// numbered 1..n without holes, as in every other kind of log.
+/// The result of applying a Raft entry: its index in the shard, or `None` for a blank or membership entry.
+///
+/// Blank and membership entries are not counted, so a shard's entries are numbered from 1 without gaps, as in
+/// the other log backends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Appended(pub Option<Index>);
 
@@ -87,17 +89,19 @@ impl fmt::Display for Appended {
     }
 }
 
-/// A member as the membership of a Raft group describes it.
+/// The description of a member that is stored in a Raft group's membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerNode {
-    /// Unique among the members.
+    /// The node's name, which is unique among the members.
     pub name: String,
-    /// `HOST:PORT` where other nodes reach it.
+    /// The `HOST:PORT` address at which peers reach the node.
     pub address: String,
-    /// The host that the node runs on, and the zone of that host. Empty if unknown.
+    /// The name of the host that the node runs on, or an empty string if unknown.
     pub host: String,
+    /// The availability zone of the node's host, or an empty string if unknown.
     pub zone: String,
-    /// The member is being removed: it gives its votes to others and then leaves.
+    /// Whether the member is being removed. A leaving member is first replaced as a voter, and then removed
+    /// from the groups.
     pub leaving: bool,
 }
 

@@ -1,11 +1,12 @@
-//! Unsafe recovery, for a room that has lost most disks of a shard for good: one member continues
-//! the room with the data that it holds.
+//! Unsafe recovery, for a room that has permanently lost most disks of a shard. One member continues the room
+//! with the data that it has.
 //!
-//! The members constantly ask each other how far their logs go. So it is known at any time who is
-//! reachable, what a recovery would lose, and which member has the most complete logs. The member
-//! that is asked to recover the room first becomes the only voter of the shards that still have a
-//! quorum, by regular membership changes, so that these lose nothing. Then it persists the id of
-//! the new cluster, and its process ends. The next start carries out the recovery
+//! The members regularly poll each other for the ends of their logs. Each member therefore knows which
+//! members are reachable, what a recovery would lose, and which member has the most complete logs.
+//!
+//! The member that is asked to recover the room first becomes the only voter of the shards that still have a
+//! quorum. It uses regular membership changes for this, so those shards lose nothing. It then persists the ID
+//! of the new cluster, and its process exits. The next start carries out the recovery
 //! (`data_dir/unsafe_recovery.rs`).
 
 use std::{
@@ -32,18 +33,21 @@ use crate::{
     unsafe_recovery_state::RecoveryRequest,
 };
 
-/// Interval at which the other members are asked.
+/// Interval at which the other members are polled for the ends of their logs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for a member to answer.
+/// Timeout for a member's response to a poll.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// A recovery that was not possible within this time is cancelled.
+/// How long a requested recovery is retried before it is cancelled.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// Log end of a member that gives an unexpected answer: it may hold any entries.
+/// The log end that is assumed for a member whose response was unexpected. It is the maximum, because that
+/// member may have any entries.
 const UNKNOWN: LogEnd = LogEnd { term: u64::MAX, length: u64::MAX };
 
 impl Node {
-    /// The data loss that an unsafe recovery from this member would cause. `None` if every shard
-    /// has a quorum, or it is not known yet which members are reachable.
+    /// Returns the shards that have lost their quorum, and what an unsafe recovery from this member would
+    /// lose.
+    ///
+    /// Returns `None` if every shard has a quorum, or if it is not known yet which members are reachable.
     pub(crate) fn loss(&self) -> Option<QuorumLoss> {
         let now = self.now();
         if !self.unsafe_recovery.knows_reachable_members(now) {
@@ -70,22 +74,19 @@ impl Node {
         })
     }
 
-    /// Starts an unsafe recovery: this member continues the room, and the rest of the cluster is
-    /// abandoned.
+    /// Validates and records a request for an unsafe recovery, in which this member forms a new cluster from
+    /// its own data.
     pub(crate) fn start_unsafe_recovery(
         &self,
         member: MemberId,
         abandoned_cluster: ClusterId,
     ) -> Result<AdminOutcome, AdminError> {
-        let refused = |reason: String| Err(AdminError::Refused(reason));
+        let reject = |reason: String| Err(AdminError::Refused(reason));
         if member != self.me {
-            return refused(format!("this node is the member {}, not {}", hex(self.me.0), hex(member.0)));
+            return reject(format!("this node is the member {}, not {}", hex(self.me.0), hex(member.0)));
         }
         if abandoned_cluster != self.cluster {
-            return refused(format!(
-                "this node belongs to cluster {}, not {abandoned_cluster}",
-                self.cluster
-            ));
+            return reject(format!("this node belongs to cluster {}, not {abandoned_cluster}", self.cluster));
         }
         if self.unsafe_recovery.is_requested() {
             return Ok(AdminOutcome::AlreadyDone);
@@ -96,12 +97,12 @@ impl Node {
             ));
         }
         let Some(loss) = self.loss() else {
-            return refused(
+            return reject(
                 "nothing is lost: a majority of the voters of every shard is reachable".to_owned(),
             );
         };
         if !loss.better.is_empty() {
-            return refused(format!(
+            return reject(format!(
                 "the member {} is reachable and holds more data: start the unsafe recovery there",
                 loss.better
             ));
@@ -115,8 +116,8 @@ impl Node {
     }
 }
 
-/// Keeps asking the other members for their log ends, and carries out a requested recovery. Runs
-/// until it is dropped.
+/// Polls the other members for the ends of their logs, and carries out an unsafe recovery when one is
+/// requested. Runs until it is dropped.
 pub(crate) async fn run_unsafe_recovery(node: Arc<Node>) {
     loop {
         node.unsafe_recovery.state().polling_since.get_or_insert(node.now());
@@ -147,8 +148,10 @@ pub(crate) async fn run_unsafe_recovery(node: Arc<Node>) {
     }
 }
 
+/// Takes the next step of a requested recovery. Returns `Ok` once the recovery is persisted, or the reason
+/// why it must be retried.
 async fn execute(node: &Arc<Node>) -> Result<(), String> {
-    let loss = node.loss().ok_or("a majority of every shard is back")?;
+    let loss = node.loss().ok_or("every shard has a quorum again")?;
     if !loss.better.is_empty() {
         return Err(format!("the member {} is reachable again and holds more data", loss.better));
     }
@@ -159,7 +162,7 @@ async fn execute(node: &Arc<Node>) -> Result<(), String> {
         }
         match ask_leader(node, shard, || Request::MakeSoleVoter(shard.0), SOLE_VOTER_TIMEOUT).await? {
             Answer::Done => return Err(format!("this member is becoming the only voter of shard {shard}")),
-            other => return Err(format!("unexpected answer: {other:?}")),
+            other => return Err(format!("unexpected response: {other:?}")),
         }
     }
     let persisting = Arc::clone(node);
@@ -172,9 +175,10 @@ async fn execute(node: &Arc<Node>) -> Result<(), String> {
     Ok(())
 }
 
-/// The voter sets of which a new leader may need majorities. A change of voters that is not
-/// committed may have reached this node alone: then the other members still need the voters from
-/// before the change.
+/// Returns every voter set in which a new leader may need a majority.
+///
+/// This includes the last committed membership, because an uncommitted change may have reached only this
+/// node.
 fn needed_majorities(metrics: &RaftMetrics<TypeConfig>) -> Vec<BTreeSet<u64>> {
     [&metrics.membership_config, &metrics.committed_membership_config]
         .into_iter()
@@ -182,7 +186,7 @@ fn needed_majorities(metrics: &RaftMetrics<TypeConfig>) -> Vec<BTreeSet<u64>> {
         .collect()
 }
 
-/// The groups without a quorum of reachable voters.
+/// Returns the IDs of the groups whose reachable voters do not form a quorum.
 fn groups_without_quorum(voters: &[Vec<BTreeSet<u64>>], reachable: &BTreeSet<u64>) -> Vec<u16> {
     let has_majority = |set: &BTreeSet<u64>| 2 * set.intersection(reachable).count() > set.len();
     (0..)
@@ -192,15 +196,21 @@ fn groups_without_quorum(voters: &[Vec<BTreeSet<u64>>], reachable: &BTreeSet<u64
         .collect()
 }
 
-/// The other member that has the most complete logs of the lost groups, if they are more complete
-/// than this member's. If each is ahead in some group, the first group decides: the other shards
-/// are of no use beyond the end of the directory.
-fn more_complete_member(lost: &[u16], own: &[LogEnd], others: &BTreeMap<u64, Vec<LogEnd>>) -> Option<u64> {
-    let of = |ends: &[LogEnd]| -> Vec<LogEnd> {
-        lost.iter().map(|group| ends.get(usize::from(*group)).copied().unwrap_or(UNKNOWN)).collect()
+/// Returns the peer with the most complete logs of `lost_groups`, or `None` if no peer is ahead of this
+/// member.
+///
+/// Logs are compared in shard order. The directory shard comes first, because entries of other shards are
+/// unusable beyond its end.
+fn more_complete_member(
+    lost_groups: &[u16],
+    own: &[LogEnd],
+    others: &BTreeMap<u64, Vec<LogEnd>>,
+) -> Option<u64> {
+    let lost_ends = |ends: &[LogEnd]| -> Vec<LogEnd> {
+        lost_groups.iter().map(|group| ends.get(usize::from(*group)).copied().unwrap_or(UNKNOWN)).collect()
     };
-    let (most, id) = others.iter().map(|(id, ends)| (of(ends), *id)).max()?;
-    (most > of(own)).then_some(id)
+    let (most, id) = others.iter().map(|(id, ends)| (lost_ends(ends), *id)).max()?;
+    (most > lost_ends(own)).then_some(id)
 }
 
 fn last_ms(log: &InMemoryLog) -> u64 {

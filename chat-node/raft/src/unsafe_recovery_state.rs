@@ -1,4 +1,4 @@
-//! State of unsafe recovery: which members answer, how far their logs go, and whether a recovery
+//! The state of unsafe recovery: which members are reachable, where their logs end, and whether a recovery
 //! was requested.
 
 use std::{
@@ -14,11 +14,11 @@ use chat_log::{
 
 use crate::messages::LogEnd;
 
-/// A member that has not answered for this long counts as unreachable. Until a node has been asking
-/// for this long, it does not judge any member.
+/// How long a member may go without responding before it counts as unreachable. No member counts as
+/// unreachable until polling has run for this long.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(6);
 
-/// The log ends of the other members, and the state of a requested recovery.
+/// Tracks the progress of a requested unsafe recovery, and how complete the other members' logs are.
 pub(crate) struct UnsafeRecovery {
     identity: Identity,
     disk: Arc<dyn Disk>,
@@ -28,7 +28,7 @@ pub(crate) struct UnsafeRecovery {
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) polling_since: Option<Duration>,
-    /// Time of the last answer of each member, and its log ends.
+    /// The monotonic time of each member's last response, and the log ends that it reported, by member ID.
     pub(crate) answers: BTreeMap<u64, (Duration, Vec<LogEnd>)>,
     pub(crate) request: RecoveryRequest,
 }
@@ -38,7 +38,7 @@ pub(crate) enum RecoveryRequest {
     #[default]
     None,
     ReceivedAt(Duration),
-    /// On the disk: the next start of this node carries it out.
+    /// The request has been written to disk, and the next start of this node carries out the recovery.
     Persisted,
 }
 
@@ -51,27 +51,27 @@ impl UnsafeRecovery {
         self.state.lock().expect("no thread panics while it holds the recovery state")
     }
 
-    /// Whether a recovery was requested. This member is about to become the only voter, so nobody
-    /// else may be given a vote.
+    /// Returns whether an unsafe recovery was requested. If so, this member is about to become the only
+    /// voter, and no other member may be promoted.
     pub(crate) fn is_requested(&self) -> bool {
         self.state().request != RecoveryRequest::None
     }
 
-    /// Whether the node has to restart to carry out the recovery.
+    /// Returns whether a recovery has been recorded on disk, so that the node must restart to carry it out.
     pub(crate) fn is_persisted(&self) -> bool {
         self.state().request == RecoveryRequest::Persisted
     }
 
-    /// Whether the members have been asked for long enough to know which ones are unreachable.
+    /// Returns whether the members have been polled for long enough to tell which of them are unreachable.
     pub(crate) fn knows_reachable_members(&self, now: Duration) -> bool {
         self.state().polling_since.is_some_and(|since| now.saturating_sub(since) >= UNREACHABLE_AFTER)
     }
 
-    /// The members that answer, with their log ends.
+    /// Returns the members that responded recently, with the end of each of their logs.
     pub(crate) fn reachable_members(&self, now: Duration) -> BTreeMap<u64, Vec<LogEnd>> {
         let state = self.state();
-        let lately = state.answers.iter().filter(|(_, (at, _))| now.saturating_sub(*at) < UNREACHABLE_AFTER);
-        lately.map(|(id, (_, ends))| (*id, ends.clone())).collect()
+        let recent = state.answers.iter().filter(|(_, (at, _))| now.saturating_sub(*at) < UNREACHABLE_AFTER);
+        recent.map(|(id, (_, ends))| (*id, ends.clone())).collect()
     }
 
     pub(crate) fn persist(&self, now_ms: u64) -> Result<ClusterId, IdentityError> {

@@ -1,11 +1,12 @@
-//! Voter rebalancing: the leader of each group makes sure that the right members vote in it.
+//! Voter rebalancing: the leader of each group ensures that the right members are its voters.
 //!
-//! The directory's membership is the only record of who is a member, and `placement` derives the
-//! voters of each group from it. The group's leader approaches that target one step at a time: it
-//! adds new members as learners, promotes learners that have caught up, demotes voters that should
-//! have no vote, and removes members that left.
+//! The directory shard's membership is the only record of who is a member, and `placement` derives each
+//! group's voters from it. The group's leader moves towards that target one step at a time. It adds new
+//! members as learners, promotes learners that have caught up, demotes surplus voters, and removes members
+//! that have left.
 //!
-//! With split history the voters come from its even placement instead, and a learner copies the history first.
+//! With split history, where only the voters of a shard store its history, the target comes from
+//! `even_placement` instead. A learner then copies the history before it is promoted.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,25 +26,25 @@ use crate::{
     types::PeerNode,
 };
 
-/// Interval at which each group is checked.
+/// Interval at which a leader checks whether its group needs a membership change.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// Interval at which the directory's leader evaluates the failure detector.
+/// Interval at which the leader of the directory shard checks for failed members.
 const FAILURE_DETECTION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Debounce: the voters are changed only after the target has been stable for this long. By then a
-/// member that has just died has been noticed.
+/// How long the target voter set must be stable before the voters are changed. This leaves time to notice a
+/// member that has just died.
 const VOTER_CHANGE_DEBOUNCE: Duration = Duration::from_millis(1_200);
 
-/// A step that is not committed within this time is retried.
+/// Timeout for one rebalancing step. A step that times out is retried.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Minimum time for which a leader keeps the group before it transfers it to the preferred leader.
+/// Minimum time that a node leads a group before it transfers the leadership to the preferred leader.
 const MIN_LEADERSHIP: Duration = Duration::from_secs(5);
 
-/// One change to a group.
+/// A single change to a Raft group's membership or leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Completes a change of voters that another leader began.
+    /// Completes a joint-consensus membership change that an earlier leader started.
     LeaveJointConfig(BTreeSet<u64>),
     AddLearner(u64, PeerNode),
     UpdateNodes(BTreeMap<u64, PeerNode>),
@@ -54,32 +55,33 @@ pub enum Step {
     TransferToAnyVoter,
 }
 
-/// The leader's view of a group.
+/// The state of a Raft group as seen by its leader, from which the next rebalancing step is computed.
 #[derive(Clone, Debug, Default)]
 pub struct GroupView {
     pub me: u64,
     pub group: u16,
-    /// The number of node failures to tolerate. None until this node has read it from the log.
+    /// The number of node failures to tolerate, or `None` until this node has read that setting from the log.
     pub tolerate: Option<u16>,
-    /// The voter sets of the group: two while a change of voters is in progress, else one.
+    /// The group's voter sets: two during a joint-consensus membership change, otherwise one.
     pub joint_config: Vec<BTreeSet<u64>>,
     pub nodes: BTreeMap<u64, PeerNode>,
-    /// The members that should be in the group: those of the room, and for the directory also the
-    /// nodes that wait to join.
+    /// The members that should be in the group. These are the room's members and, for the directory shard,
+    /// the nodes that are waiting to join.
     pub members: BTreeMap<u64, PeerNode>,
-    /// The members in the memberships of other groups. Only known for the directory.
+    /// The IDs of the members that belong to any other group. Only filled in for the directory shard.
     pub in_other_groups: BTreeSet<u64>,
-    /// The members that lag only a little.
+    /// The IDs of the members that have replicated nearly all of the log.
     pub caught_up: BTreeSet<u64>,
-    /// The members that sent a heartbeat recently.
+    /// The IDs of the members that sent a heartbeat recently.
     pub alive: BTreeSet<u64>,
-    /// The members that serve clients, or may do so.
+    /// The IDs of the members that may be serving clients.
     pub serving: BTreeSet<u64>,
-    /// This node has led the group for a while.
+    /// Whether this node has been the leader for at least `MIN_LEADERSHIP_DURATION`.
     pub has_led_long: bool,
-    /// This node's disk is full or stalled.
+    /// Whether this node's disk is full or stalled.
     pub disk_unhealthy: bool,
-    /// The voters that the shard should have, if its history is split.
+    /// The voters that were chosen to store this shard's message history. `None` if every member stores all
+    /// history.
     pub placed: Option<BTreeSet<u64>>,
 }
 
@@ -88,27 +90,29 @@ impl GroupView {
         *id == self.me || (self.caught_up.contains(id) && self.alive.contains(id))
     }
 
-    /// The members that should vote instead of the present voters; `None` if those should stay.
+    /// Returns the voter set that should replace `voters`, or `None` if no change is needed.
     fn target_voters(&self, voters: &BTreeSet<u64>) -> Option<BTreeSet<u64>> {
         let stays = |id: &u64| self.members.get(id).is_some_and(|node| !node.leaving);
         if let Some(placed) = self.placed.as_ref().filter(|_| self.tolerate.is_some()) {
-            // A dead member that is being removed does not wait for a copy: its node may return with an empty disk,
-            // and can join only afterwards. Without one voter, as many disks as before have each entry.
-            let left: BTreeSet<_> =
+            // Removing a dead member does not wait until a replacement has copied the history: its node may
+            // return with an empty disk, and can only join after the removal. With one voter fewer, a quorum
+            // still has as many disks as before.
+            let remaining: BTreeSet<_> =
                 voters.iter().copied().filter(|id| stays(id) || self.alive.contains(id)).collect();
-            let target =
-                if left.len() + 1 == voters.len() && left.len().is_multiple_of(2) { &left } else { placed };
+            let can_drop_dead_voter =
+                remaining.len() + 1 == voters.len() && remaining.len().is_multiple_of(2);
+            let target = if can_drop_dead_voter { &remaining } else { placed };
             return (!target.is_empty() && target != voters).then(|| target.clone());
         }
         let tolerate = match self.tolerate {
             Some(tolerate) => tolerate,
-            // Meanwhile only the votes of leaving members move, and the number of voters stays.
+            // Until the setting is known, only replace leaving voters, and keep the number of voters.
             None if voters.iter().all(stays) => return None,
             None => u16::try_from(voters.len() / 2).unwrap_or(u16::MAX),
         };
         let full = placement::full_voter_count(tolerate);
-        // If the room tolerates fewer failures than before, silent voters lose their votes first.
-        // Otherwise they keep them: most are back soon.
+        // If the room tolerates fewer failures than before, unreachable voters are demoted first. Otherwise
+        // they remain voters, because most of them come back soon.
         let shrinks = voters.len() > full && self.members.keys().filter(|id| stays(id)).count() >= full;
         let may_vote: BTreeMap<_, _> = self
             .members
@@ -122,7 +126,7 @@ impl GroupView {
     }
 }
 
-/// The next step for a group; `None` if its membership is as it should be. A pure function.
+/// Returns the next rebalancing step for a group, or `None` if there is nothing to do at the moment.
 pub fn next_step(view: &GroupView) -> Option<Step> {
     let is_reachable = |id: &u64| view.is_reachable(id);
     if view.disk_unhealthy && view.joint_config.iter().flatten().any(|id| *id != view.me && is_reachable(id))
@@ -132,9 +136,9 @@ pub fn next_step(view: &GroupView) -> Option<Step> {
     let [voters] = &view.joint_config[..] else {
         return view.joint_config.last().cloned().map(Step::LeaveJointConfig);
     };
-    // A leaving member stays in the group until its clients have moved away: it still has to
-    // deliver entries to them, and to learn that it has no vote any more. If it was removed while
-    // it was silent, it is added again.
+    // A leaving member stays in the group until its clients have moved away. It still has to deliver entries
+    // to them, and to learn that it is no longer a voter. If it was removed while it was unreachable, it is
+    // added again.
     let should_be_member = |id: &u64, node: &PeerNode| !node.leaving || view.serving.contains(id);
     if let Some((id, node)) =
         view.members.iter().find(|(id, node)| !view.nodes.contains_key(id) && should_be_member(id, node))
@@ -148,16 +152,17 @@ pub fn next_step(view: &GroupView) -> Option<Step> {
         return Some(Step::UpdateNodes(changed_nodes));
     }
     if let Some(target_voters) = view.target_voters(voters) {
-        // Voters without a reachable quorum are not chosen: the change itself would block,
-        // and the group with it.
-        let ready = target_voters.iter().all(|id| voters.contains(id) || view.caught_up.contains(id))
-            && target_voters.iter().filter(|id| is_reachable(id)).count() * 2 > target_voters.len();
+        // Do not switch to voters without a reachable quorum: the change would block, and so would the group.
+        let new_voters_caught_up =
+            target_voters.iter().all(|id| voters.contains(id) || view.caught_up.contains(id));
+        let has_quorum = target_voters.iter().filter(|id| is_reachable(id)).count() * 2 > target_voters.len();
+        let ready = new_voters_caught_up && has_quorum;
         if !target_voters.contains(&view.me) {
-            // The leader loses its vote last: a voter of both sets leads the change.
+            // The leader does not demote itself. A member of both voter sets takes over and makes the change.
             if let Some(to) = target_voters.intersection(voters).find(|id| ready && is_reachable(id)) {
                 return Some(Step::TransferLeadership(*to));
             }
-            // None of the old voters remains: add the new ones next to this leader first.
+            // No old voter remains, so first add the new voters alongside this leader.
             let mut with_leader = target_voters.clone();
             with_leader.insert(view.me);
             return (ready && with_leader != *voters).then_some(Step::ChangeVoters(with_leader));
@@ -168,8 +173,7 @@ pub fn next_step(view: &GroupView) -> Option<Step> {
     }
     let should_be_removed = |id: &&u64| match view.members.get(id) {
         None => true,
-        // The directory removes a member last: as long as it is in there, all groups know that it
-        // is leaving.
+        // The directory shard removes a member last, so that all other groups can see that it is leaving.
         Some(node) => !should_be_member(id, node) && (view.group != 0 || !view.in_other_groups.contains(id)),
     };
     if let Some(id) = view.nodes.keys().filter(|id| !voters.contains(id)).find(should_be_removed) {
@@ -180,21 +184,22 @@ pub fn next_step(view: &GroupView) -> Option<Step> {
         .then_some(Step::TransferLeadership(leader))
 }
 
-/// Rebalances the groups that this node leads until it shuts down. No group waits for another.
+/// Rebalances the voters of the groups that this node leads, until the node shuts down. The groups are
+/// handled concurrently.
 pub async fn rebalance_voters(node: Arc<Node>) {
     let groups = node.shards().zip(&node.groups).map(|(shard, group)| rebalance_group(&node, shard, group));
     tokio::join!(run_failure_detector(&node), future::join_all(groups));
 }
 
-/// Evaluates the failure detector while this node leads the directory.
+/// Periodically checks for failed members while this node leads the directory shard.
 async fn run_failure_detector(node: &Node) {
     while !node.is_shutting_down() {
         node.timer.every(FAILURE_DETECTION_INTERVAL).await;
         if node.directory().leads(node.me.0) {
             node.failure_detector().evaluate(node.now());
         } else {
-            // The announcements were meant for the leader. Nodes announce themselves to the new
-            // leader as well, which knows what became of them.
+            // Only the leader needs the announcements. Nodes announce themselves again to the new leader,
+            // which knows their current state.
             node.announced().clear();
         }
     }
@@ -206,7 +211,8 @@ async fn rebalance_group(node: &Node, shard: ShardId, group: &Group) {
     while !node.is_shutting_down() {
         node.timer.every(CHECK_INTERVAL).await;
         if !group.leads(node.me.0) || node.unsafe_recovery.is_requested() {
-            (led_since, pending_change) = (None, None);
+            led_since = None;
+            pending_change = None;
             node.stop_directing_history(shard);
             continue;
         }
@@ -231,17 +237,17 @@ async fn rebalance_group(node: &Node, shard: ShardId, group: &Group) {
             }
         }
         pending_change = None;
-        tracing::debug!(%shard, ?step, "changing the group");
+        tracing::debug!(%shard, ?step, "executing a rebalancing step");
         match time::timeout(STEP_TIMEOUT, execute_step(node, shard, group, step.clone())).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::debug!(%shard, ?step, error, "a step failed and will be retried");
+                tracing::debug!(%shard, ?step, error, "a rebalancing step failed and will be retried");
             }
             Err(_) => {
                 tracing::warn!(
                     %shard,
                     ?step,
-                    "a step timed out and will be retried: a majority of the voters does not answer"
+                    "a rebalancing step timed out and will be retried: a majority of the voters is not responding"
                 );
             }
         }
@@ -264,7 +270,7 @@ async fn execute_step(node: &Node, shard: ShardId, group: &Group, step: Step) ->
         Step::UpdateNodes(nodes) => ChangeMembers::SetNodes(nodes),
         Step::RemoveLearner(id) => ChangeMembers::RemoveNodes(BTreeSet::from([id])),
     };
-    // A voter that loses its vote remains a learner until it is removed.
+    // A demoted voter remains a learner until it is removed.
     raft.change_membership(change, true).await.map(drop).map_err(|error| error.to_string())
 }
 
@@ -272,7 +278,7 @@ fn view(node: &Node, shard: ShardId, group: &Group, has_led_long: bool) -> Group
     let nodes = group.members();
     let members = if shard.is_directory() {
         let mut announced = node.announced();
-        // The leader announces itself to nobody, and may have moved as well.
+        // The leader sends no announcement, but its own address may have changed too.
         let own = Announced { node: node.settings.node.clone(), was_member: true };
         announced.insert(node.me.0, own);
         directory_members(&nodes, &mut announced)
@@ -302,7 +308,8 @@ fn view(node: &Node, shard: ShardId, group: &Group, has_led_long: bool) -> Group
     }
 }
 
-/// The members with their latest announced descriptions, and the nodes that wait to join.
+/// Returns the desired members of the directory shard: the current members with their latest announced
+/// addresses, plus the nodes that are waiting to join.
 fn directory_members(
     nodes: &BTreeMap<u64, PeerNode>,
     announced: &mut BTreeMap<u64, Announced>,

@@ -1,5 +1,5 @@
-//! Raft's own messages as they travel between nodes. openraft's types change from version to version, and nodes of two
-//! versions must understand each other during a rollout.
+//! The wire format of Raft's RPCs. It is independent of openraft's types, which change between versions,
+//! because nodes of different versions must interoperate during a rollout.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vote {
     pub term: u64,
-    /// Never absent; the encoding has the tag of an option.
+    /// The member that the vote is for. Always `Some`: the `Option` only preserves the wire format.
     pub voted_for: Option<u64>,
     pub is_committed: bool,
 }
@@ -46,7 +46,7 @@ pub struct Append {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AppendAnswer {
     Success,
-    /// No version sends it. It keeps the numbers of the next variants.
+    /// Never sent by any version. It remains so that the following variants keep their encoded numbers.
     PartialSuccess(Option<LogId>),
     Conflict,
     HigherVote(Vote),
@@ -56,7 +56,7 @@ pub enum AppendAnswer {
 pub struct VoteRequest {
     pub vote: Vote,
     pub last: Option<LogId>,
-    /// The leader of the term before has asked for this election.
+    /// Whether the previous term's leader requested this election as a leadership transfer.
     pub is_transfer: bool,
 }
 
@@ -159,7 +159,10 @@ impl From<AppendResult<TypeConfig>> for AppendAnswer {
 }
 
 impl AppendAnswer {
-    /// The result for the entries after `previous`, up to `last`; `None` if this is no possible answer to them.
+    /// Converts the response to openraft's result for an append of the entries after `previous`, up to
+    /// `last`.
+    ///
+    /// Returns `None` if the response is not valid for that append.
     pub(crate) fn result(
         self,
         previous: Option<types::LogId>,
@@ -182,14 +185,17 @@ impl From<raft::VoteRequest<TypeConfig>> for VoteRequest {
 }
 
 impl VoteRequest {
-    /// The request for a voter with this vote. A term has one leader, so the term tells who has asked for a transfer.
-    pub(crate) fn for_voter(self, own: Option<types::Vote>) -> raft::VoteRequest<TypeConfig> {
+    /// Converts the request to openraft's type, given the receiver's current vote.
+    ///
+    /// The wire format does not say which leader requested a transfer. A term has only one leader, so it is
+    /// taken from `own_vote`.
+    pub(crate) fn for_voter(self, own_vote: Option<types::Vote>) -> raft::VoteRequest<TypeConfig> {
         let has_asked =
             |own: &types::Vote| self.is_transfer && self.vote.term.checked_sub(1) == Some(own.leader_id.term);
         raft::VoteRequest {
             vote: self.vote.into(),
             last_log_id: self.last.map(Into::into),
-            leadership_transfer_from: own.filter(has_asked),
+            leadership_transfer_from: own_vote.filter(has_asked),
         }
     }
 }

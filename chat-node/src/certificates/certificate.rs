@@ -26,7 +26,7 @@ use crate::{
     config::MAX_FILE_BYTES,
 };
 
-/// A listener that has a certificate.
+/// Identifies a listener that uses TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TlsListener {
     Ircs,
@@ -36,7 +36,7 @@ pub(crate) enum TlsListener {
 }
 
 impl TlsListener {
-    /// The listener's key below `listeners` in the configuration.
+    /// Returns the listener's configuration key, relative to `listeners`.
     pub(crate) fn key(self) -> &'static str {
         match self {
             Self::Ircs => "ircs",
@@ -46,7 +46,7 @@ impl TlsListener {
         }
     }
 
-    /// The ALPN protocol, for clients that want it confirmed.
+    /// Returns the ALPN protocol name that the listener negotiates with clients that use ALPN.
     fn protocol(self) -> &'static [u8] {
         match self {
             Self::Ircs => b"irc",
@@ -56,17 +56,18 @@ impl TlsListener {
     }
 }
 
-/// The files of a listener's certificate.
+/// The paths of a listener's certificate, private key and CA files.
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
     pub(crate) listener: TlsListener,
     certificate: PathBuf,
     key: PathBuf,
-    /// Authority that must have signed the clients' certificates, if they need one.
+    /// Path of the CA bundle used to verify client certificates. `None` if clients need no certificate.
     client_ca: Option<PathBuf>,
 }
 
-/// An error in one of the files. The text names the configuration key and the file.
+/// An error reading or parsing a certificate, key or CA file. The message includes the configuration key and
+/// the path.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("listeners.{}.{key}: {}: {reason}", listener.key(), file.display())]
 pub(crate) struct CertificateError {
@@ -95,7 +96,9 @@ impl fmt::Display for FileKey {
     }
 }
 
-/// Contents of the files. They include a private key, so there is no `Debug`.
+/// The raw contents of a listener's certificate, key and CA files.
+///
+/// Does not implement `Debug`, because it contains a private key.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Contents {
     certificate: Vec<u8>,
@@ -103,13 +106,13 @@ pub(crate) struct Contents {
     client_ca: Option<Vec<u8>>,
 }
 
-/// TLS configuration built from the files.
+/// The TLS configuration built from a listener's certificate files.
 #[derive(Clone, Debug)]
 pub(crate) struct Loaded {
     pub(crate) config: Arc<ServerConfig>,
-    /// Configuration for connections that this node opens to other nodes.
+    /// TLS configuration for outgoing connections to other chat nodes. Set only for the peer listener.
     pub(crate) client: Option<Arc<ClientConfig>>,
-    /// Expiry of the certificate, as a Unix time in seconds.
+    /// Expiry time of the certificate, in seconds since the Unix epoch.
     pub(crate) not_after: i64,
 }
 
@@ -175,7 +178,7 @@ impl Files {
         })
     }
 
-    /// Parses and validates the certificate, its key and the CA.
+    /// Parses and validates the certificate, private key and CA, and builds the TLS configuration from them.
     pub(crate) fn load(&self, contents: &Contents) -> Result<Loaded, CertificateError> {
         let provider = Arc::new(ring::default_provider());
         let (identity, not_after) = self.identity(contents, &provider)?;
@@ -196,13 +199,14 @@ impl Files {
         };
         let mut config = builder.with_cert_resolver(identity);
         config.alpn_protocols = vec![self.listener.protocol().to_vec()];
-        // Clients usually return to another node or after a restart, so no TLS sessions are kept
-        // for resumption.
+        // TLS session resumption is disabled, because clients usually reconnect to another chat node or after
+        // a restart.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Loaded { config: Arc::new(config), client, not_after })
     }
 
+    /// Returns the certificate chain with its private key, and the leaf's expiry time in Unix seconds.
     fn identity(
         &self,
         contents: &Contents,
@@ -217,21 +221,21 @@ impl Files {
         };
         expiry(&chain[0])?;
 
-        let (own, key) = key_pair::find(&chain, &contents.key, provider).map_err(|fault| match fault {
+        let (leaf_index, key) = key_pair::find(&chain, &contents.key, provider).map_err(|fault| match fault {
             Fault::Key(reason) => self.error(FileKey::Key, reason),
             Fault::Certificate(reason) => self.error(FileKey::Certificate, reason),
-            // The parser skips such a section, which may be the one that belongs to the key.
+            // The PEM parser skips `TRUSTED CERTIFICATE` sections, and one of them may match the key.
             Fault::Mismatch if String::from_utf8_lossy(&contents.certificate).contains("BEGIN TRUSTED CERTIFICATE") => self.error(
                 FileKey::Certificate,
-                "holds a TRUSTED CERTIFICATE, which only OpenSSL reads: convert it with `openssl x509 -in FILE`".to_owned(),
+                "contains a TRUSTED CERTIFICATE, which only OpenSSL reads: convert it with `openssl x509 -in FILE`".to_owned(),
             ),
             Fault::Mismatch => self.error(
                 FileKey::Key,
                 format!("is not the key of the certificate in {}", self.certificate.display()),
             ),
         })?;
-        // People also put the authorities first. TLS wants them last.
-        chain[..=own].reverse();
+        // Some files list the CA certificates first, but TLS requires the leaf certificate first.
+        chain[..=leaf_index].reverse();
         let not_after = expiry(&chain[0])?;
         Ok((CertifiedKey::new(chain, key), not_after))
     }
@@ -256,7 +260,8 @@ impl Files {
         Ok(roots)
     }
 
-    /// Uses the same certificate for outgoing connections.
+    /// Builds the TLS configuration for outgoing connections, which present the listener's certificate as
+    /// their client certificate.
     fn client(
         &self,
         ca: &[u8],
@@ -277,7 +282,7 @@ impl Files {
         if self.listener == TlsListener::Peer { FileKey::Ca } else { FileKey::ClientCa }
     }
 
-    /// Parses PEM certificates; there must be at least one.
+    /// Parses all certificates in `pem`. Fails if there are none.
     fn certificates(
         &self,
         key: FileKey,
@@ -287,7 +292,7 @@ impl Files {
             .collect::<Result<_, _>>()
             .map_err(|error| self.error(key, format!("is not PEM: {error}")))?;
         if found.is_empty() {
-            let reason = "holds no certificate in PEM (-----BEGIN CERTIFICATE-----)".to_owned();
+            let reason = "contains no PEM certificate (-----BEGIN CERTIFICATE-----)".to_owned();
             return Err(self.error(key, reason));
         }
         Ok(found)
@@ -357,7 +362,8 @@ mod tests {
         assert_eq!(loaded.not_after, 67_090_118_400);
     }
 
-    /// The message for a key with the certificate that `certify` makes for it.
+    /// Generates a key, loads it with the DER certificate that `certify` creates for it, and returns the
+    /// error message.
     fn refusal(certify: impl FnOnce(&rcgen::KeyPair) -> Vec<u8>) -> String {
         let (dir, key) = (CertificateDir::new(), rcgen::KeyPair::generate().expect("made"));
         let der = base64::engine::general_purpose::STANDARD.encode(certify(&key));
@@ -372,7 +378,7 @@ mod tests {
         params.self_signed(key).expect("signed").der().to_vec()
     }
 
-    /// An elliptic curve point as its x and the parity of its y.
+    /// A compressed elliptic curve point: the parity of the y coordinate, followed by the x coordinate.
     struct Compressed(Vec<u8>);
 
     impl rcgen::PublicKeyData for Compressed {
@@ -386,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unusable_certificate_of_the_right_key_is_named_with_its_fault() {
+    fn errors_explain_why_a_matching_certificate_is_unusable() {
         let of_version_1 = refusal(|key| {
             let mut der = with_extensions(key, Vec::new());
             let version = der.windows(5).position(|bytes| bytes == [0xa0, 3, 2, 1, 2]).expect("a version");
@@ -423,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn the_right_key_may_follow_another_one() {
+    fn the_matching_key_need_not_be_first_in_the_file() {
         let dir = CertificateDir::new();
         let own = fs::read_to_string(dir.0.path().join("tls.key")).expect("read");
         dir.put("tls.key", &(rcgen::KeyPair::generate().expect("made").serialize_pem() + &own));
@@ -442,15 +448,15 @@ mod tests {
         let (encrypted, unsupported) = (key_of("ENCRYPTED PRIVATE KEY"), key_of("PRIVATE KEY"));
         for (file, text, key, expected) in [
             ("tls.crt", &*unreadable, "certificateFile", "its certificate 2 cannot be read"),
-            ("tls.crt", &*trusted, "certificateFile", "holds a TRUSTED CERTIFICATE"),
+            ("tls.crt", &*trusted, "certificateFile", "contains a TRUSTED CERTIFICATE"),
             ("tls.key", &*encrypted, "keyFile", "is encrypted"),
             ("tls.key", &*unsupported, "keyFile", "use RSA with"),
-            ("tls.crt", "", "certificateFile", "holds no certificate"),
+            ("tls.crt", "", "certificateFile", "contains no PEM certificate"),
             ("tls.crt", "-----BEGIN CERTIFICATE-----\nMIIB", "certificateFile", "is not PEM"),
             ("tls.crt", garbage, "certificateFile", "its first certificate cannot be read"),
-            ("tls.key", "hello", "keyFile", "holds no private key"),
+            ("tls.key", "hello", "keyFile", "contains no PEM private key"),
             ("tls.key", &*other_key, "keyFile", "is not the key of the certificate in"),
-            ("ca.crt", "", "clientCaFile", "holds no certificate"),
+            ("ca.crt", "", "clientCaFile", "contains no PEM certificate"),
             ("ca.crt", garbage, "clientCaFile", "a certificate in it cannot be used"),
         ] {
             let dir = CertificateDir::new();

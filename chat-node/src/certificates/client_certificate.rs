@@ -1,5 +1,7 @@
-//! Certificates of people who sign in with them. They need no authority: an account knows the
-//! certificate itself. The handshake proves that the client has the key.
+//! Accepts any TLS client certificate, so that users can sign in with one.
+//!
+//! No CA is needed, because an account identifies the certificate itself. The handshake proves that the
+//! client has the private key.
 
 use std::sync::Arc;
 

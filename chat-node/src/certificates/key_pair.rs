@@ -1,4 +1,4 @@
-//! Finds the certificate that belongs to a private key, or the reason why there is no usable one.
+//! Matches a private key to a certificate in a chain, and explains why if there is no usable pair.
 
 use std::sync::Arc;
 
@@ -13,15 +13,16 @@ use x509_parser::{
     x509::{SubjectPublicKeyInfo, X509Version},
 };
 
-/// Why two files hold no usable pair.
+/// The reason why a certificate file and a key file contain no usable key pair.
 pub(super) enum Fault {
     Key(String),
     Certificate(String),
-    /// Every certificate is for another key.
+    /// None of the certificates matches a private key.
     Mismatch,
 }
 
-/// Returns a key of the PEM text, and the position of its certificate in `chain`.
+/// Finds a private key in `pem` that matches a certificate in `chain`. Returns the certificate's index and
+/// the key.
 pub(super) fn find(
     chain: &[CertificateDer<'static>],
     pem: &[u8],
@@ -51,7 +52,7 @@ fn keys(pem: &[u8], provider: &CryptoProvider) -> Result<Vec<Arc<dyn SigningKey>
     } else if String::from_utf8_lossy(pem).contains("ENCRYPTED") {
         Err("its private key is encrypted: remove the passphrase with `openssl pkey -in FILE`")
     } else if is_empty {
-        Err("holds no private key in PEM (-----BEGIN PRIVATE KEY-----)")
+        Err("contains no PEM private key (-----BEGIN PRIVATE KEY-----)")
     } else {
         Err(
             "its private key cannot be used: use RSA with 2048 to 4096 bits, ECDSA with the named curve P-256 or P-384 \
@@ -60,7 +61,8 @@ fn keys(pem: &[u8], provider: &CryptoProvider) -> Result<Vec<Arc<dyn SigningKey>
     }
 }
 
-/// Why rustls has refused a certificate with `error`; `None` if it is simply for another key.
+/// Explains why rustls rejected `certificate` with `error`. Returns `None` if the certificate just belongs to
+/// a different key.
 fn fault_of(
     certificate: &CertificateDer<'_>,
     position: usize,
@@ -92,7 +94,7 @@ fn fault_of(
     } else if format!("{error:?}").contains("UnsupportedCriticalExtension") {
         // rustls has no variant for this error of its parser.
         format!(
-            "the certificate has a critical extension that is not supported, among {}. Issue it again with none but \
+            "the certificate has an unsupported critical extension (one of {}). Issue it again with only \
              keyUsage, extendedKeyUsage, basicConstraints and subjectAltName marked as critical",
             critical.join(", ")
         )
@@ -101,12 +103,14 @@ fn fault_of(
     })
 }
 
-/// Compares public keys. That of the certificate may be a compressed point: x, after the parity of y.
-fn is_same_key(own: &[u8], certified: &[u8]) -> bool {
-    match (own, certified) {
+/// Returns whether two encoded public keys are the same key.
+///
+/// `certificate_key` may be a compressed elliptic curve point: the parity of y, followed by x.
+fn is_same_key(public_key: &[u8], certificate_key: &[u8]) -> bool {
+    match (public_key, certificate_key) {
         ([4, point @ .., last], [parity @ (2 | 3), x @ ..]) => {
             point.len() + 1 == 2 * x.len() && point.starts_with(x) && last % 2 == parity % 2
         }
-        _ => own == certified,
+        _ => public_key == certificate_key,
     }
 }

@@ -1,4 +1,4 @@
-//! The certificates in use, which are replaced while the node runs when their files change.
+//! Loads the listeners' TLS certificates, and reloads them when their files change.
 
 pub(crate) mod certificate;
 pub(crate) mod client_certificate;
@@ -15,14 +15,14 @@ use tokio::time::{self, MissedTickBehavior};
 
 use crate::certificates::certificate::{CertificateError, Contents, Files, Loaded, TlsListener};
 
-/// Time between checks of the files.
+/// Interval between checks of the certificate files for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Certificates that expire within this time are logged.
+/// Remaining validity below which a warning about a certificate's expiry is logged.
 const EXPIRES_SOON: Duration = Duration::from_secs(7 * 86_400);
-/// Time between log messages about the same certificate.
+/// Minimum interval between expiry warnings for the same certificate.
 const LOG_EVERY: Duration = Duration::from_secs(86_400);
 
-/// The certificates of all listeners that have one.
+/// The TLS certificate of each listener. A field is `None` if that listener is disabled or does not use TLS.
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
     pub(crate) ircs: Option<Arc<Certificate>>,
@@ -43,17 +43,19 @@ impl Certificate {
         self.listener
     }
 
-    /// The configuration for a new incoming connection.
+    /// Returns the TLS server configuration for a new incoming connection.
     pub(crate) fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.lock().config)
     }
 
-    /// The configuration for a new connection to another node.
+    /// Returns the TLS client configuration for a new connection to another chat node.
+    ///
+    /// Panics unless this is the certificate of the peer listener.
     pub(crate) fn client_config(&self) -> Arc<ClientConfig> {
         Arc::clone(self.lock().client.as_ref().expect("only peer certificates are used for clients"))
     }
 
-    /// Expiry as a Unix time in seconds.
+    /// Returns the certificate's expiry time, in seconds since the Unix epoch.
     pub(crate) fn not_after(&self) -> i64 {
         self.lock().not_after
     }
@@ -65,7 +67,9 @@ impl Certificate {
 }
 
 impl Certificates {
-    /// Loads all certificates. Changes are only noticed while the returned watcher runs.
+    /// Loads the certificates of all TLS listeners.
+    ///
+    /// The certificates are reloaded only while the returned watcher runs.
     pub(crate) fn load(listeners: &Listeners) -> Result<(Self, CertificateWatcher), CertificateError> {
         let mut watched = Vec::new();
         let mut load = |files: Files| {
@@ -94,12 +98,14 @@ impl Certificates {
     }
 }
 
-/// Watches the files of all certificates.
+/// Watches the certificate files, and reloads a certificate when its files change.
 pub(crate) struct CertificateWatcher(Vec<WatchedCertificate>);
 
 impl CertificateWatcher {
-    /// Runs until it is dropped. The files are only a few KiB each, so they are read on the current
-    /// thread; another thread would be idle most of the time.
+    /// Polls the certificate files until the future is dropped.
+    ///
+    /// The files are only a few KiB each, so they are read on the current thread. A dedicated thread would be
+    /// idle most of the time.
     pub(crate) async fn run(mut self) {
         if self.0.is_empty() {
             return;
@@ -121,9 +127,10 @@ type FileState = Result<Contents, CertificateError>;
 struct WatchedCertificate {
     files: Files,
     certificate: Arc<Certificate>,
-    /// The state of the files that was applied last.
+    /// The file contents, or the read error, from the latest attempt to load the certificate.
     applied: FileState,
-    /// The state found by the last check, if it differs from `applied`.
+    /// The changed file contents or read error seen by the latest poll, until the next poll confirms the
+    /// change.
     pending: Option<FileState>,
     last_warned: Option<Instant>,
 }
@@ -133,8 +140,10 @@ impl WatchedCertificate {
         Self { files, certificate, applied: Ok(contents), pending: None, last_warned: None }
     }
 
-    /// Applies a change once two checks in a row found the same contents. Files may be written one
-    /// after the other, and an incomplete update is not an error worth logging.
+    /// Reloads the certificate if its files have changed.
+    ///
+    /// A change takes effect once two consecutive polls read the same contents. The files may be written one
+    /// at a time, and a partial update should not be logged as an error.
     fn poll_files(&mut self) {
         let current = self.files.read();
         if current == self.applied {
@@ -159,7 +168,7 @@ impl WatchedCertificate {
                 let not_after = loaded.not_after;
                 *self.certificate.lock() = loaded;
                 self.last_warned = None;
-                tracing::info!(listener, not_after, "new connections get the new certificate");
+                tracing::info!(listener, not_after, "reloaded the certificate; new connections will use it");
             }
             Err(error) => {
                 tracing::warn!(%error, "the new certificate cannot be used; the previous one stays in use");
@@ -168,16 +177,18 @@ impl WatchedCertificate {
     }
 
     fn warn_before_expiry(&mut self, now: Instant) {
-        let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let left = self.certificate.not_after().saturating_sub_unsigned(unix.as_secs());
-        let soon = left < i64::try_from(EXPIRES_SOON.as_secs()).unwrap_or(i64::MAX);
-        if soon && self.last_warned.is_none_or(|last_warned| now.duration_since(last_warned) >= LOG_EVERY) {
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let seconds_left = self.certificate.not_after().saturating_sub_unsigned(since_epoch.as_secs());
+        let expires_soon = seconds_left < i64::try_from(EXPIRES_SOON.as_secs()).unwrap_or(i64::MAX);
+        if expires_soon
+            && self.last_warned.is_none_or(|last_warned| now.duration_since(last_warned) >= LOG_EVERY)
+        {
             self.last_warned = Some(now);
             let (listener, file) = (self.files.listener.key(), self.files.certificate().display());
-            if left < 0 {
-                tracing::warn!(listener, %file, "the certificate has expired: clients refuse it; renew it");
+            if seconds_left < 0 {
+                tracing::warn!(listener, %file, "the certificate has expired and clients will reject it: renew it");
             } else {
-                let hours_left = left / 3_600;
+                let hours_left = seconds_left / 3_600;
                 tracing::warn!(listener, %file, hours_left, "the certificate expires soon: renew it");
             }
         }

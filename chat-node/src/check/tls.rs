@@ -1,4 +1,4 @@
-//! TLS for the check: trusted certificates and the handshake.
+//! TLS support for the `check` command: loads the trusted certificates and performs the handshake.
 
 use std::{
     fs, io,
@@ -15,17 +15,17 @@ use rustls::{
 
 use super::{CheckError, is_timeout};
 
-/// TLS options of the check.
+/// TLS options of the `check` command.
 #[derive(Clone, Debug)]
 pub(crate) struct Tls {
-    /// Trusted certificates (PEM): the server's own, or that of the authority that signed it.
-    /// Defaults to those of the system.
+    /// Path of a PEM file with trusted certificates: the server's certificate or its CA. `None` uses the
+    /// system's trust store.
     pub(crate) trust: Option<PathBuf>,
-    /// The name in the certificate, if it is not the server's host.
+    /// The server name to verify the certificate against. Defaults to the host in the server address.
     pub(crate) name: Option<String>,
 }
 
-/// A TLS configuration for one server.
+/// Establishes TLS connections to one server.
 pub(crate) struct Trust {
     config: Arc<ClientConfig>,
     name: ServerName<'static>,
@@ -33,7 +33,7 @@ pub(crate) struct Trust {
 }
 
 impl Trust {
-    /// `server` is `host:port`.
+    /// Creates a connector for `server`, which has the form `host:port`.
     pub(crate) fn new(tls: &Tls, server: &str) -> Result<Self, CheckError> {
         let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
         let name = tls.name.as_deref().unwrap_or(host.trim_matches(['[', ']']));
@@ -44,13 +44,13 @@ impl Trust {
         Ok(Self { config: Arc::new(config), name: parsed, server: server.to_owned() })
     }
 
-    /// Performs the handshake on a connection whose timeouts are set.
+    /// Performs the TLS handshake on `stream`. The caller must have set the socket's timeouts.
     pub(crate) fn handshake(
         &self,
         stream: TcpStream,
     ) -> Result<StreamOwned<ClientConnection, TcpStream>, CheckError> {
         let connection = ClientConnection::new(Arc::clone(&self.config), self.name.clone())
-            .expect("what is offered by default can be offered");
+            .expect("the default TLS configuration is valid");
         let mut stream = StreamOwned::new(connection, stream);
         match stream.conn.complete_io(&mut stream.sock) {
             Ok(_) => Ok(stream),
@@ -68,12 +68,16 @@ impl Trust {
     }
 }
 
-/// Trusts the given certificates themselves, and everything that their authorities signed.
-fn client_config(trust: Option<&Path>) -> Result<ClientConfig, CheckError> {
-    let given = trust.map(read).transpose()?.unwrap_or_default();
+/// Builds a TLS configuration that trusts the certificates in `trust_file`, or the system's CAs if it is
+/// `None`.
+///
+/// Each certificate in the file is trusted both as a server certificate and as a CA.
+fn client_config(trust_file: Option<&Path>) -> Result<ClientConfig, CheckError> {
+    let given = trust_file.map(read).transpose()?.unwrap_or_default();
     let roots =
-        if trust.is_some() { chat_trust::Trust::Only(&given) } else { chat_trust::Trust::System }.roots();
-    match trust {
+        if trust_file.is_some() { chat_trust::Trust::Only(&given) } else { chat_trust::Trust::System }
+            .roots();
+    match trust_file {
         Some(file) if given.is_empty() => Err(CheckError::NoCertificates { file: file.to_owned() }),
         None if roots.is_empty() => Err(CheckError::NoSystemCertificates),
         _ => Ok(Verification::FullUnlessKnown.client_config(given, roots)),

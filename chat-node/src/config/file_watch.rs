@@ -1,4 +1,4 @@
-//! Notices changes of the configuration file while the node runs.
+//! Watches the configuration file for changes while the node runs.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -8,26 +8,30 @@ use tokio::time::{self, MissedTickBehavior};
 
 use super::{Overrides, from_text, read};
 
-/// Polling also works where Kubernetes replaces a link to the file's folder.
+/// Interval between reads of the configuration file.
+///
+/// Polling also detects updates in Kubernetes, which replaces a symlink to the file's directory.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct FileWatch {
     path: Option<PathBuf>,
     overrides: Overrides,
-    /// The text at the last look.
+    /// The file's contents, or the read error, at the latest poll.
     seen: Option<Result<String, String>>,
-    /// Whether that text was accepted or refused already.
+    /// Whether the contents in `last_read` have already been accepted or rejected.
     is_handled: bool,
 }
 
 impl FileWatch {
     pub(crate) fn new(path: Option<PathBuf>, overrides: Overrides) -> Self {
-        // A pipe can be read only once.
+        // Only regular files are watched, because a pipe can be read only once.
         Self { path: path.filter(|path| path.is_file()), overrides, seen: None, is_handled: false }
     }
 
-    /// Waits for a configuration that a node which runs with `current` can take over. Logs once why it cannot take
-    /// another: a file is taken whole or not at all. Cancelling this loses no change.
+    /// Waits until the file contains a new configuration that can replace `current` without a restart.
+    ///
+    /// A change is applied completely or not at all. If it is invalid or requires a restart, the reason is
+    /// logged once. This method is cancel safe.
     pub(crate) async fn changed(&mut self, current: &NodeConfig) -> NodeConfig {
         let Some(path) = &self.path else { return std::future::pending().await };
         let file = path.display().to_string();
@@ -36,9 +40,11 @@ impl FileWatch {
         loop {
             ticks.tick().await;
             let text = read(path);
-            // A file that is being written can be valid, and lack most of its keys. So it must be seen twice.
+            // A partially written file can be valid although most keys are missing, so two consecutive polls
+            // must read the same contents.
             if self.seen.as_ref() != Some(&text) {
-                (self.seen, self.is_handled) = (Some(text), false);
+                self.seen = Some(text);
+                self.is_handled = false;
                 continue;
             }
             if std::mem::replace(&mut self.is_handled, true) {
@@ -52,7 +58,7 @@ impl FileWatch {
                     tracing::warn!(
                         file,
                         error,
-                        "the changed configuration file is invalid: the previous settings stay"
+                        "the changed configuration file is invalid: keeping the previous settings"
                     );
                     continue;
                 }
@@ -64,13 +70,13 @@ impl FileWatch {
             tracing::warn!(
                 file,
                 keys,
-                "these keys need a restart: until then, no change of the file takes effect"
+                "changing these keys requires a restart: until then, all changes to the file are ignored"
             );
         }
     }
 }
 
-/// The top-level keys whose values differ.
+/// Returns the top-level configuration keys whose values differ between `old` and `new`.
 fn differences(old: &NodeConfig, new: &NodeConfig) -> Vec<String> {
     let [old, new] = [old, new].map(|config| serde_json::to_value(config).unwrap_or_default());
     let keys = [&old, &new].into_iter().filter_map(Value::as_object).flat_map(serde_json::Map::keys);

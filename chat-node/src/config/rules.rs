@@ -12,10 +12,12 @@ use contract::{
     ranges,
 };
 
-/// Separator between keys that conflict with each other.
+/// Separator for listing several conflicting configuration keys in one error.
 pub(super) const AND: &str = " and ";
 
-/// Returns the first violated rule: its key, or several keys joined by [`AND`], and the reason.
+/// Validates the configuration, and returns the first violation as `(key, reason)`.
+///
+/// If several keys conflict, they are joined by [`KEY_SEPARATOR`].
 pub(super) fn check(config: &NodeConfig) -> Result<(), (String, String)> {
     check_names(config)?;
     check_range("workers", config.workers as u64)?;
@@ -30,25 +32,25 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), (String, String)> {
 }
 
 fn check_names(config: &NodeConfig) -> Result<(), (String, String)> {
-    let word = |key: &str, text: &str| {
-        let plain = !text.is_empty()
+    let check_name = |key: &str, text: &str| {
+        let is_valid = !text.is_empty()
             && text.len() <= 63
             && text
                 .bytes()
                 .all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'!' | b'@' | b'=' | b':' | b','));
-        ensure(plain, key, || {
+        ensure(is_valid, key, || {
             format!(
                 "`{text}` must be 1 to 63 visible ASCII characters without spaces, `!`, `@`, `=`, `:` or `,`"
             )
         })
     };
-    word("network", &config.network)?;
-    word("serverName", &config.server_name)?;
+    check_name("network", &config.network)?;
+    check_name("serverName", &config.server_name)?;
     let is_line =
         config.contact.as_ref().is_none_or(|text| text.len() <= 300 && !text.contains(char::is_control));
     ensure(is_line, "contact", || "must be one line of at most 300 bytes".to_owned())?;
-    ensure(!config.data.as_os_str().is_empty(), "data", || "must name a directory".to_owned())?;
-    // If the revision is missing, the node counts revisions itself.
+    ensure(!config.data.as_os_str().is_empty(), "data", || "must be the path of a directory".to_owned())?;
+    // If no revision is configured, the node numbers the revisions itself.
     check_range("revision", config.revision.unwrap_or(1))?;
     check_range("featureLevel", config.feature_level.unwrap_or(1).into())
 }
@@ -61,13 +63,13 @@ fn check_channel_modes(config: &NodeConfig) -> Result<(), (String, String)> {
         })?;
         let is_limit = channel.flood.as_ref().is_none_or(|flood| parse_flood(flood).is_some());
         ensure(is_limit, &format!("chat.channels[{n}].flood"), || {
-            "must be a number of messages and one of seconds, such as '5:10'".to_owned()
+            "must have the form MESSAGES:SECONDS, such as '5:10'".to_owned()
         })?;
         let length = usize::from(config.chat.limits.key_length);
         let is_key = channel.key.as_ref().is_none_or(|key| name::is_key(key, length));
         ensure(is_key, &format!("chat.channels[{n}].key"), || {
             format!(
-                "a key has up to {length} printable ASCII characters without spaces and commas, and does not begin \
+                "must be at most {length} printable ASCII characters without spaces or commas, and must not start \
                  with a colon"
             )
         })?;
@@ -79,8 +81,8 @@ fn check_accounts(config: &NodeConfig) -> Result<(), (String, String)> {
     let accounts = &config.accounts;
     let has_trusted_accounts = accounts.directory.is_some() || accounts.oidc.is_some();
     ensure(!accounts.required || has_trusted_accounts, "accounts.required", || {
-        "nobody could connect: people register when they are connected. Create accounts in accounts.directory, \
-         or set accounts.oidc"
+        "nobody could connect, because users can only register an account after connecting. Create accounts in \
+         accounts.directory, or set accounts.oidc"
             .to_owned()
     })?;
     if let Some(IdentityProvider { issuer, client_id, username_claim, .. }) = &accounts.oidc {
@@ -94,11 +96,11 @@ fn check_accounts(config: &NodeConfig) -> Result<(), (String, String)> {
     for (account, _) in accounts.oidc.iter().flat_map(|oidc| &oidc.links).flatten() {
         let is_nick = name::is_nick(account, usize::from(ChatLimits::MAX.nick_length));
         ensure(is_nick, "accounts.oidc.links", || {
-            format!("`{account}` is not the name of an account: that is a nick")
+            format!("`{account}` is not a valid account name: it must be a valid nick")
         })?;
     }
     ensure(accounts.guests.is_none() || accounts.required, "accounts.guests", || {
-        "people connect without a password, unless you also set required: true".to_owned()
+        "requires accounts.required: true, because users can otherwise connect without a password".to_owned()
     })?;
     let channels = config.chat.channels.iter().enumerate();
     let operators = channels.flat_map(|(n, channel)| {
@@ -108,7 +110,9 @@ fn check_accounts(config: &NodeConfig) -> Result<(), (String, String)> {
         .chain(accounts.guests.iter().map(|name| ("accounts.guests".to_owned(), name)));
     for (key, account) in server.chain(operators) {
         let is_nick = name::is_nick(account, usize::from(ChatLimits::MAX.nick_length));
-        ensure(is_nick, &key, || format!("`{account}` is not the name of an account: that is a nick"))?;
+        ensure(is_nick, &key, || {
+            format!("`{account}` is not a valid account name: it must be a valid nick")
+        })?;
         let is_trusted = accounts.directory.is_some() || (has_trusted_accounts && key != "accounts.guests");
         ensure(is_trusted, &key, || {
             format!("`{account}` must be an account that you manage: set accounts.directory")
@@ -141,7 +145,7 @@ fn check_store(kind: &'static str, room: &str, url_file: &Path) -> Result<&'stat
         "must be 1 to 253 visible ASCII characters without spaces".to_owned()
     })?;
     ensure(!url_file.as_os_str().is_empty(), &format!("log.{kind}.urlFile"), || {
-        "must name a file".to_owned()
+        "must be the path of a file".to_owned()
     })?;
     Ok(kind)
 }
@@ -191,17 +195,17 @@ fn check_listeners(config: &NodeConfig) -> Result<(), (String, String)> {
         ("listeners.control.address", listeners.control.as_ref().map(|control| control.address)),
         ("listeners.peer.address", listeners.peer.as_ref().map(|peer| peer.address)),
     ];
-    let mut taken: Vec<(&str, SocketAddr)> = Vec::new();
+    let mut used: Vec<(&str, SocketAddr)> = Vec::new();
     for (key, address) in named.into_iter().filter_map(|(key, address)| Some((key, address?))) {
-        let conflict = taken.iter().find_map(|(other, taken)| Some((other, conflict(*taken, address)?)));
+        let conflict = used.iter().find_map(|(other, used)| Some((other, conflict(*used, address)?)));
         if let Some((other, conflict)) = conflict {
-            return Err((format!("{other}{AND}{key}"), format!("{conflict}: give one of them another port")));
+            return Err(([*other, key].join(AND), format!("{conflict}: give one of them another port")));
         }
-        taken.push((key, address));
+        used.push((key, address));
     }
     let origins = listeners.web.iter().map(|web| ("web", &web.allowed_origins));
-    let more = listeners.webs.iter().map(|webs| ("webs", &webs.allowed_origins));
-    for (listener, origins) in origins.chain(more) {
+    let secure_origins = listeners.webs.iter().map(|webs| ("webs", &webs.allowed_origins));
+    for (listener, origins) in origins.chain(secure_origins) {
         for (n, origin) in origins.iter().enumerate() {
             ensure(is_origin(origin), &format!("listeners.{listener}.allowedOrigins[{n}]"), || {
                 format!(
@@ -214,7 +218,7 @@ fn check_listeners(config: &NodeConfig) -> Result<(), (String, String)> {
     sts.map_or(Ok(()), |sts| check_duration("listeners.ircs.stsDuration", sts))
 }
 
-/// Why two listeners cannot have these addresses.
+/// Describes the conflict between two listen addresses, or returns `None` if both can be bound.
 fn conflict(one: SocketAddr, other: SocketAddr) -> Option<String> {
     let includes =
         |all: SocketAddr, one: SocketAddr| all.ip().is_unspecified() && (all.is_ipv6() || one.is_ipv4());
@@ -230,7 +234,8 @@ fn conflict(one: SocketAddr, other: SocketAddr) -> Option<String> {
     }
 }
 
-/// Whether the text is `http(s)://host[:port]` without a path, in lower case as browsers send it.
+/// Returns whether `text` is a web origin as browsers send it: `http(s)://host[:port]` in lowercase, without
+/// a path.
 fn is_origin(text: &str) -> bool {
     let Some(host) = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://")) else {
         return false;
@@ -305,8 +310,8 @@ fn check_chat(config: &NodeConfig) -> Result<(), (String, String)> {
     Ok(())
 }
 
-fn ensure(holds: bool, key: &str, reason: impl FnOnce() -> String) -> Result<(), (String, String)> {
-    if holds { Ok(()) } else { Err((key.to_owned(), reason())) }
+fn ensure(condition: bool, key: &str, reason: impl FnOnce() -> String) -> Result<(), (String, String)> {
+    if condition { Ok(()) } else { Err((key.to_owned(), reason())) }
 }
 
 fn check_range(key: &str, value: u64) -> Result<(), (String, String)> {

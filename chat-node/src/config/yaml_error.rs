@@ -1,4 +1,5 @@
-//! Adds to the explanation of a YAML error what particular keys of the node's file take.
+//! Explains YAML errors in the node's configuration file, with hints about the values that specific keys
+//! accept.
 
 use contract::{
     ranges,
@@ -9,7 +10,7 @@ use serde_yaml::Error;
 const NO_CHANNEL_NAME: &str =
     r##"is missing; `#` begins a comment in YAML, so write the name in quotes: `- name: "#lounge"`"##;
 
-/// `path` is the position that the parser had reached in `text`.
+/// Converts a YAML error into a message for the user. `path` is the key path at which parsing `text` failed.
 pub(super) fn explain(text: &str, path: &str, error: &Error) -> Mistake {
     let Mistake { key, reason, line } = yaml::explain(text, path, error);
     let is_channel_name = key.starts_with("chat.channels[") && key.ends_with("].name");

@@ -1,6 +1,7 @@
-//! The acceptor thread: accepts connections on all client ports, answers HTTP, and passes IRC
-//! connections to the workers. It also enforces the connection limits, independently of the worker
-//! that gets a client.
+//! The acceptor thread: accepts connections on all client ports, serves HTTP requests, and passes IRC
+//! connections to the workers.
+//!
+//! It also enforces the connection limits, which apply across all workers.
 
 use std::{
     io,
@@ -42,7 +43,8 @@ use crate::{
     worker::pool::{Incoming, WorkerPool},
 };
 
-/// Dropping it closes the listeners and ends the thread.
+/// Handle to the thread that accepts client connections. Dropping it closes the listeners and stops the
+/// thread.
 pub(crate) struct Acceptor {
     _open: oneshot::Sender<()>,
     _thread: JoinHandle<()>,
@@ -88,7 +90,7 @@ impl Acceptor {
             }
         }
         let thread = std::thread::Builder::new().name("acceptor".to_owned()).spawn(move || {
-            // An error means that the sender was dropped, which is the signal to end.
+            // An error means that the sender was dropped, which is the signal to stop.
             let _: Result<(), _> = runtime.block_on(closed);
         })?;
         Ok(Self { _open: open, _thread: thread })
@@ -122,13 +124,15 @@ async fn accept_web(listener: TcpListener, admission: Arc<Admission>, web: Arc<W
 
 impl WebContext {
     fn refuse(&self, stream: TcpStream, refusal: Refusal) {
-        // With TLS, a refusal would first need a handshake, which is too expensive for a full node.
+        // On a TLS listener, sending the reason would require a handshake, which is too expensive for a full
+        // node.
         if self.certificate.is_none() {
             self.refusal_sender.send_and_close(stream, unavailable(refusal));
         }
     }
 
-    /// The client of a request, which arrived on a connection of `peer`.
+    /// Returns the client that sent a request. If `peer` is a trusted proxy, the client is taken from the
+    /// forwarding headers.
     fn client_of(&self, headers: &HeaderMap, peer: Client) -> Result<Client, ForwardedError> {
         if self.trusted_proxies.contains(peer.address) {
             forwarded::client(headers, peer, &self.trusted_proxies)
@@ -165,8 +169,7 @@ async fn handle_connection(mut stream: TcpStream, peer: IpAddr, mut permit: Perm
     }
 }
 
-/// A connection that carried HTTP and can be split into socket and TLS state for the upgrade to
-/// WebSocket.
+/// An HTTP connection that can be split into its socket and TLS state for a WebSocket upgrade.
 trait Connection: AsyncRead + AsyncWrite + Unpin + Send + 'static {
     fn into_parts(self) -> (TcpStream, Option<Box<ServerConnection>>);
 }
@@ -184,7 +187,7 @@ impl Connection for TlsStream<TcpStream> {
     }
 }
 
-/// Serves one HTTP connection. Its permit passes to the WebSocket if the connection is upgraded.
+/// Serves one HTTP connection. If the connection is upgraded, the WebSocket takes over `permit`.
 async fn serve<C: Connection>(connection: C, peer: Client, permit: Permit, web: &WebContext) {
     let permit = Mutex::new(Some(permit));
     http::serve(connection, |request| respond::<C>(request, peer, &permit, web)).await;
@@ -242,7 +245,7 @@ async fn respond<C: Connection>(
     response
 }
 
-/// A connection after the handshake response, with the bytes that the client sent after its
+/// A connection that has been upgraded to WebSocket, with any bytes already received after the upgrade
 /// request.
 struct Upgraded {
     stream: std::net::TcpStream,

@@ -1,7 +1,7 @@
 //! Connection limits per node and per client address. A draining node admits no connections.
 //!
-//! A full node still has some places for clients that lost their connection: nobody else may take
-//! somebody's place in the room meanwhile. Only the session layer sees whether a client resumes.
+//! A full node keeps extra slots for clients that resume a session, so that new clients cannot displace a
+//! user who briefly lost the connection. Only the session layer can tell whether a client resumes.
 
 use std::{
     borrow::Cow,
@@ -17,25 +17,27 @@ use std::{
 use chat_protocol::name::network_of;
 use chat_session::MemoryPressure;
 
-/// Longest wait for a turn to log in. Most clients give up after ten seconds or more, and a client that gives up
-/// has waited in vain.
+/// Maximum expected wait in the login queue. If the wait is longer, new connections are rejected.
+///
+/// Most clients time out after ten seconds or more, so a longer wait would be wasted.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// Clients that were refused try again within this time.
+/// How long the node counts as overloaded after a connection found it full. Rejected clients retry within
+/// this time.
 const OVERRUN_FOR: Duration = Duration::from_secs(3);
 
-/// One more connection for each of so many is admitted, if its client resumes a session.
+/// Number of regular connection slots per extra slot reserved for clients that resume a session.
 const PLACES_PER_RETURNING: u32 = 10;
 
-/// So many connections take little memory, and are admitted even when it is low.
+/// Lower bound of the connection limit under high memory pressure. This many connections use little memory.
 const FEW: u32 = 200;
 
-/// Number of places for clients that return to a full node.
-pub(crate) fn places_for_returning(max: u32) -> u32 {
-    max.div_ceil(PLACES_PER_RETURNING)
+/// Returns the number of extra connection slots that a full node reserves for clients that resume a session.
+pub(crate) fn places_for_returning(max_connections: u32) -> u32 {
+    max_connections.div_ceil(PLACES_PER_RETURNING)
 }
 
-/// Counts the open connections of all listeners.
+/// Counts the open client connections across all listeners, and enforces the connection limits.
 #[derive(Debug)]
 pub(crate) struct Admission {
     open: Mutex<Open>,
@@ -47,18 +49,22 @@ struct Open {
     max: u32,
     max_per_address: u32,
     total: u32,
-    /// The connections when memory became low. The memory of those that leave serves others.
+    /// The connection limit under high memory pressure.
+    ///
+    /// It is set from the number of open connections when the pressure rose, so a new connection only reuses
+    /// the memory of a closed one.
     affordable: u32,
     pressure: MemoryPressure,
-    /// Connections per [`network_of`], except for loopback addresses.
+    /// Number of open connections per client network (see [`network_of`]). Loopback addresses are not
+    /// counted.
     by_address: HashMap<IpAddr, u32>,
     draining: bool,
-    /// When a connection was last refused because the node was full.
+    /// The last time that a new connection found all regular slots in use.
     last_full: Option<Instant>,
 }
 
 impl Open {
-    /// Number of connections up to which new clients are admitted.
+    /// Returns the connection limit for new clients at the current memory pressure.
     fn places(&self) -> u32 {
         match self.pressure {
             MemoryPressure::Low => self.max,
@@ -68,26 +74,27 @@ impl Open {
     }
 }
 
-/// Why a connection is refused.
+/// The reason why a connection is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
     NodeFull,
     LowMemory,
     AddressFull,
     Draining,
-    /// More clients are connecting than the node can serve soon. This one should return after so many seconds.
+    /// Too many clients are waiting to log in. The client should retry after `seconds`.
     Busy {
         seconds: u64,
     },
 }
 
-/// Permission for one open connection. Dropping it frees the slot.
+/// A permit for one open connection. Dropping it frees the connection slot.
 #[derive(Debug)]
 pub(crate) struct Permit {
     admission: Arc<Admission>,
-    /// Whether the client has to resume a session.
+    /// Whether the client may only resume an existing session, because the node is full.
     pub(crate) must_resume: bool,
-    /// The address for which the connection counts, once it is known.
+    /// The client address whose connection limit this permit counts against. `None` if it has not been
+    /// counted.
     address: Option<IpAddr>,
 }
 
@@ -95,7 +102,7 @@ impl Refusal {
     pub(crate) const ALL: [Self; 5] =
         [Self::NodeFull, Self::AddressFull, Self::Draining, Self::Busy { seconds: 0 }, Self::LowMemory];
 
-    /// The message for the user.
+    /// Returns the message that is sent to the rejected client.
     pub(crate) fn text(self) -> Cow<'static, str> {
         match self {
             Self::NodeFull => "This server is full, try again later".into(),
@@ -108,7 +115,7 @@ impl Refusal {
         }
     }
 
-    /// When the client should try again.
+    /// Returns the number of seconds that the client should wait before retrying.
     pub(crate) fn retry_after_seconds(self) -> u64 {
         if let Self::Busy { seconds } = self { seconds } else { 5 }
     }
@@ -123,7 +130,7 @@ impl Refusal {
         }
     }
 
-    /// Value of the metric's label `reason`.
+    /// Returns the value of the `reason` label in the metric of rejected connections.
     pub(crate) fn label(self) -> &'static str {
         match self {
             Self::NodeFull => "node_full",
@@ -141,10 +148,11 @@ impl Admission {
         Arc::new(Self { open, refused: Default::default() })
     }
 
-    /// Sets the limits for new connections. Open ones stay.
+    /// Sets the limits for new connections. Existing connections stay open.
     pub(crate) fn set_limits(&self, max: u32, max_per_address: u32) {
         let mut open = self.open();
-        (open.max, open.max_per_address) = (max, max_per_address);
+        open.max = max;
+        open.max_per_address = max_per_address;
     }
 
     pub(crate) fn set_memory_pressure(&self, pressure: MemoryPressure) {
@@ -155,16 +163,19 @@ impl Admission {
         open.pressure = pressure;
     }
 
-    /// Requests a permit for a connection whose client is not known yet, and would wait for so long.
-    pub(crate) fn admit(self: &Arc<Self>, wait: Duration) -> Result<Permit, Refusal> {
+    /// Acquires a permit for a new connection, or returns the reason for rejecting it.
+    ///
+    /// `expected_wait` is how long the client would wait in the login queue. The per-address limit is checked
+    /// later, once the client's address is known.
+    pub(crate) fn admit(self: &Arc<Self>, expected_wait: Duration) -> Result<Permit, Refusal> {
         let mut open = self.open();
         if open.draining {
             return Err(self.refuse(Refusal::Draining));
         }
-        if wait > MAX_WAIT {
-            // Those who are refused at the same time return at different ones.
-            let spread = self.refused(Refusal::Busy { seconds: 0 }) % wait.as_secs();
-            return Err(self.refuse(Refusal::Busy { seconds: wait.as_secs() + spread }));
+        if expected_wait > MAX_WAIT {
+            // Stagger the retry delays, so that clients rejected together do not all retry together.
+            let spread = self.refused(Refusal::Busy { seconds: 0 }) % expected_wait.as_secs();
+            return Err(self.refuse(Refusal::Busy { seconds: expected_wait.as_secs() + spread }));
         }
         let max = open.places();
         let must_resume = open.total >= max;
@@ -183,22 +194,25 @@ impl Admission {
         refusal
     }
 
-    /// Refuses all connections from now on.
+    /// Rejects all further connections, because the node is draining.
     pub(crate) fn close(&self) {
         self.open().draining = true;
     }
 
-    /// Whether more clients want to connect than the node accepts. A refusal is out of date once a tenth of the
-    /// places are free: those who were refused would have taken them.
+    /// Returns whether more clients are trying to connect than the node can accept.
+    ///
+    /// A recent rejection no longer counts once a tenth of the slots are free, because the rejected clients
+    /// would have filled them.
     pub(crate) fn is_overrun(&self) -> bool {
         let open = self.open();
-        let places = open.places();
-        open.last_full.is_some_and(|at| at.elapsed() < OVERRUN_FOR) && open.total >= places - places / 10
+        let limit = open.places();
+        let was_recently_full = open.last_full.is_some_and(|at| at.elapsed() < OVERRUN_FOR);
+        was_recently_full && open.total >= limit - limit / 10
     }
 
-    /// Number of connections refused for this reason so far.
-    pub(crate) fn refused(&self, refusal: Refusal) -> u64 {
-        self.refused[refusal.index()].load(Ordering::Relaxed)
+    /// Returns the total number of connections rejected for the given reason.
+    pub(crate) fn refused(&self, reason: Refusal) -> u64 {
+        self.refused[reason.index()].load(Ordering::Relaxed)
     }
 
     fn open(&self) -> MutexGuard<'_, Open> {
@@ -208,7 +222,9 @@ impl Admission {
 }
 
 impl Permit {
-    /// Counts the connection for its client's address, unless it is counted already.
+    /// Counts this connection against the connection limit of `address`, and fails if that limit is reached.
+    ///
+    /// Does nothing for a loopback address, or if the connection is already counted.
     pub(crate) fn count_for(&mut self, address: IpAddr) -> Result<(), Refusal> {
         let address = network_of(address);
         if self.address.is_some() || address.is_loopback() {
@@ -271,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn while_memory_is_low_a_client_gets_only_the_place_of_another() {
+    fn low_memory_caps_connections_at_their_current_number() {
         let (admission, local) = (Admission::new(1_000, 1), IpAddr::from([127, 0, 0, 1]));
         let mut permits: Vec<_> = (0..300).map(|_| admit(&admission, local).expect("room")).collect();
         admission.set_memory_pressure(MemoryPressure::High);
@@ -301,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_is_exempt_from_the_address_limit_alone() {
+    fn loopback_is_exempt_only_from_the_address_limit() {
         let admission = Admission::new(3, 1);
         let local = IpAddr::from([127, 0, 0, 1]);
         let mut permits: Vec<_> = [local, local, IpAddr::V6(Ipv6Addr::LOCALHOST)]
@@ -325,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn who_would_wait_for_long_is_told_when_to_return() {
+    fn a_busy_node_rejects_clients_with_staggered_retry_delays() {
         let admission = Admission::new(3, 3);
         assert!(admission.admit(Duration::from_secs(10)).is_ok());
         let refusals = [(); 3].map(|()| admission.admit(Duration::from_secs(12)).expect_err("busy"));

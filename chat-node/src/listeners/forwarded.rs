@@ -1,4 +1,4 @@
-//! Finds the client of an HTTP request in the headers of trusted proxies: `Forwarded` (RFC 7239),
+//! Identifies the client of an HTTP request from the headers set by trusted proxies: `Forwarded` (RFC 7239),
 //! `X-Forwarded-For`, `X-Forwarded-Host` and `X-Forwarded-Proto`.
 
 use std::net::{IpAddr, SocketAddr};
@@ -13,42 +13,46 @@ const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ForwardedError {
-    #[error("`{value}` in the header {header} is not a client")]
+    #[error("`{value}` in the header {header} is not a valid client address")]
     Malformed { header: HeaderName, value: String },
-    /// A proxy sets one of the headers, and may pass on the other one as its client has sent it.
+    /// `Forwarded` and `X-Forwarded-For` identify different clients.
+    ///
+    /// A proxy may set one of these headers and pass the other through from the client unchanged.
     #[error(
-        "the headers forwarded and x-forwarded-for name different clients: let the proxy remove the one \
-         that it does not set"
+        "the headers forwarded and x-forwarded-for identify different clients: configure the proxy to remove \
+         the header that it does not set"
     )]
     Ambiguous,
 }
 
-/// Where a proxy got a request from, as far as it says so.
+/// One entry of a forwarding header: the address and scheme from which a proxy received the request, if
+/// given.
 #[derive(Default)]
 struct Hop {
     address: Option<IpAddr>,
     secure: Option<bool>,
 }
 
-/// The client of a request that came from this trusted proxy; the proxy itself if it names nobody.
+/// Returns the client of a request that a trusted proxy forwarded. Returns the proxy's address if the headers
+/// contain no client address.
 pub(crate) fn client(
     headers: &HeaderMap,
     proxy: Client,
     trusted_proxies: &TrustedProxies,
 ) -> Result<Client, ForwardedError> {
     let standard = first_untrusted(proxy.address, hops(headers, FORWARDED, standard_hop), trusted_proxies)?;
-    let usual = first_untrusted(proxy.address, hops(headers, X_FORWARDED_FOR, usual_hop), trusted_proxies)?;
-    let address = match (standard.address, usual.address) {
+    let legacy = first_untrusted(proxy.address, hops(headers, X_FORWARDED_FOR, usual_hop), trusted_proxies)?;
+    let address = match (standard.address, legacy.address) {
         (Some(one), Some(other)) if one != other => return Err(ForwardedError::Ambiguous),
         (one, other) => one.or(other).unwrap_or(proxy.address),
     };
-    // One header may come from the client, so it is not sufficient that one of them promises TLS.
+    // Any one header may be forged by the client, so all reported schemes must be secure.
     let schemes = values(headers, X_FORWARDED_PROTO).map(is_secure).chain(standard.secure);
     let secure = schemes.reduce(|one, other| one && other).unwrap_or(proxy.secure);
     Ok(Client { address, secure })
 }
 
-/// The hosts that the client and the proxies have asked for.
+/// Returns the original host names listed in the `X-Forwarded-Host` and `Forwarded` headers.
 pub(crate) fn hosts(headers: &HeaderMap) -> impl Iterator<Item = String> {
     let standard = values(headers, FORWARDED).filter_map(|hop| {
         let hop: String = hop.split_ascii_whitespace().collect();
@@ -58,8 +62,10 @@ pub(crate) fn hosts(headers: &HeaderMap) -> impl Iterator<Item = String> {
     values(headers, X_FORWARDED_HOST).map(str::to_owned).chain(standard)
 }
 
-/// Follows the hops from the nearest one, as long as they were written by trusted proxies. What
-/// comes before was sent by the client, who may write anything.
+/// Returns the nearest hop that is not a trusted proxy, or the farthest hop if all are trusted.
+///
+/// `hops` must be ordered nearest first. Hops beyond an untrusted one are ignored, because the client can
+/// forge them.
 fn first_untrusted(
     proxy: IpAddr,
     hops: impl Iterator<Item = Result<Hop, ForwardedError>>,
@@ -78,7 +84,7 @@ fn first_untrusted(
     Ok(last)
 }
 
-/// The hops in a header, the nearest one first.
+/// Parses the hops listed in the header `name`, and returns them nearest first.
 fn hops(
     headers: &HeaderMap,
     name: HeaderName,
@@ -91,7 +97,7 @@ fn hops(
     })
 }
 
-/// A hop in `Forwarded`, such as `for="[2001:db8::1]:4711";proto=https`.
+/// Parses one element of a `Forwarded` header, such as `for="[2001:db8::1]:4711";proto=https`.
 fn standard_hop(text: &str) -> Option<Hop> {
     // Some proxies write spaces after the semicolons.
     let text: String = text.split_ascii_whitespace().collect();
@@ -102,7 +108,7 @@ fn standard_hop(text: &str) -> Option<Hop> {
     })
 }
 
-/// A hop in `X-Forwarded-For`: an address, with a port from some proxies, or `unknown`.
+/// Parses one element of an `X-Forwarded-For` header: an IP address with an optional port, or `unknown`.
 fn usual_hop(text: &str) -> Option<Hop> {
     if text.eq_ignore_ascii_case("unknown") {
         return Some(Hop::default());
@@ -113,16 +119,16 @@ fn usual_hop(text: &str) -> Option<Hop> {
 }
 
 fn is_secure(scheme: &str) -> bool {
-    // Some proxies name the scheme of WebSockets.
+    // Some proxies report the WebSocket scheme instead of the HTTP scheme.
     scheme.eq_ignore_ascii_case("https") || scheme.eq_ignore_ascii_case("wss")
 }
 
-/// The comma-separated values of a header that may occur several times.
+/// Returns the comma-separated values from all occurrences of the header `name`.
 fn values(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     headers
         .get_all(name)
         .into_iter()
-        // Text that is no ASCII becomes an invalid value instead of a missing one.
+        // Treat a non-ASCII value as invalid instead of missing.
         .flat_map(|value| value.to_str().unwrap_or("?").split(','))
         .map(str::trim)
 }
@@ -131,7 +137,8 @@ fn values(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
 mod tests {
     use super::*;
 
-    /// The client's address and whether it uses TLS, for a request from 10.0.0.1 without TLS.
+    /// Returns the client's address and whether it uses TLS, for a plaintext request from the trusted proxy
+    /// 10.0.0.1.
     fn client_of(headers: &[(&'static str, &str)]) -> Result<(String, bool), String> {
         let mut map = HeaderMap::new();
         for (name, value) in headers {

@@ -1,4 +1,4 @@
-//! HTTP/1.1 server with limits on the size and time of requests, and bodies from memory.
+//! An HTTP/1.1 server with request size limits and timeouts, and helpers for building responses.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -14,24 +14,24 @@ use hyper::{
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Time limit for the headers of a request, and thus also for idle connections.
+/// Timeout for reading a request's headers. It also closes idle connections.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for a request and its response in [`serve_one`].
+/// Timeout for the whole request and response in [`serve_one`].
 const ONE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum size of a request's headers. No request here has a body.
+/// Maximum size of a connection's buffer in bytes, which limits the size of a request's headers.
 const BUFFER_BYTES: usize = 16 * 1024;
 
 pub(crate) type Body = UnsyncBoxBody<Bytes, Infallible>;
 
-/// Serves the requests of one connection until it ends or is upgraded.
-pub(crate) async fn serve<S, F>(stream: S, answer: impl Fn(Request<Incoming>) -> F)
+/// Serves HTTP requests on a connection until it is closed or upgraded.
+pub(crate) async fn serve<S, F>(stream: S, handler: impl Fn(Request<Incoming>) -> F)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     F: Future<Output = Response<Body>>,
 {
     let service = service_fn(|request| {
-        let answer = answer(request);
-        async move { Ok::<_, Infallible>(answer.await) }
+        let response = handler(request);
+        async move { Ok::<_, Infallible>(response.await) }
     });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -41,19 +41,19 @@ where
         .with_upgrades()
         .await;
     if let Err(error) = served {
-        tracing::debug!(%error, "an HTTP connection ended early");
+        tracing::debug!(%error, "an HTTP connection failed");
     }
 }
 
-/// Serves a single request within bounded time and closes the connection.
-pub(crate) async fn serve_one<S, F>(stream: S, answer: impl Fn(Request<Incoming>) -> F)
+/// Serves a single HTTP request with a timeout, then closes the connection.
+pub(crate) async fn serve_one<S, F>(stream: S, handler: impl Fn(Request<Incoming>) -> F)
 where
     S: AsyncRead + AsyncWrite + Unpin,
     F: Future<Output = Response<Body>>,
 {
     let service = service_fn(|request| {
-        let answer = answer(request);
-        async move { Ok::<_, Infallible>(answer.await) }
+        let response = handler(request);
+        async move { Ok::<_, Infallible>(response.await) }
     });
     let served = http1::Builder::new()
         .keep_alive(false)
@@ -67,7 +67,7 @@ pub(crate) fn full(body: impl Into<Bytes>) -> Body {
     Full::new(body.into()).boxed_unsync()
 }
 
-/// A plain-text response.
+/// Builds a plain-text response.
 pub(crate) fn text(status: StatusCode, body: impl Into<Bytes>) -> Response<Body> {
     let mut response = Response::new(full(body));
     *response.status_mut() = status;
@@ -75,7 +75,7 @@ pub(crate) fn text(status: StatusCode, body: impl Into<Bytes>) -> Response<Body>
     response
 }
 
-/// A plain-text response that ends the connection.
+/// Builds a plain-text response with a `Connection: close` header.
 pub(crate) fn last_text(status: StatusCode, body: impl Into<Bytes>) -> Response<Body> {
     let mut response = text(status, body);
     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

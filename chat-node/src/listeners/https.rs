@@ -1,4 +1,4 @@
-//! The TLS handshake of HTTP connections.
+//! Performs the TLS handshake for HTTPS connections.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -8,17 +8,19 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use crate::listeners::refusal_sender::RefusalSender;
 
-/// Time limit for a handshake.
+/// Timeout for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Handshakes of a crowd that run together.
+/// Maximum number of TLS handshakes that run concurrently, not counting slow ones.
 const AT_ONCE: usize = 32;
-/// A client that takes longer lets the next one begin.
+/// Time after which an unfinished TLS handshake releases its permit, so that the next handshake can start.
 const PROMPT: Duration = Duration::from_millis(250);
-/// First byte of every TLS connection (RFC 8446 section 5.1).
+/// Content type of a TLS handshake record, which is the first byte of every TLS connection (RFC 8446 section
+/// 5.1).
 const HANDSHAKE_RECORD: u8 = 22;
 
-/// Lets the clients of a crowd in by turns. If all began together, none might be complete in time, and all
-/// would start again.
+/// Limits the number of concurrent TLS handshakes.
+///
+/// Without a limit, all handshakes in a burst of connections could time out, and all clients would retry.
 #[derive(Debug)]
 pub(crate) struct Queue {
     places: Semaphore,
@@ -29,21 +31,23 @@ impl Queue {
         Self { places: Semaphore::new(AT_ONCE) }
     }
 
-    /// Begins the handshake after those that came before.
+    /// Waits for a permit in FIFO order, then runs `handshake`. A slow handshake releases its permit early
+    /// and keeps running.
     pub(crate) async fn take_turn<T>(&self, handshake: impl Future<Output = T>) -> T {
         let mut handshake = pin!(handshake);
-        let place = self.places.acquire().await.expect("nobody closes the semaphore");
-        let prompt = time::timeout(PROMPT, &mut handshake).await;
-        drop(place);
-        match prompt {
+        let permit = self.places.acquire().await.expect("nobody closes the semaphore");
+        let early_result = time::timeout(PROMPT, &mut handshake).await;
+        drop(permit);
+        match early_result {
             Ok(result) => result,
             Err(_) => handshake.await,
         }
     }
 }
 
-/// Performs the handshake. Returns `None` if it fails. A client that uses plain HTTP gets a
-/// response that names HTTPS.
+/// Performs the server side of a TLS handshake. Returns `None` if it fails or times out.
+///
+/// A client that sends plain HTTP gets a response that tells it to use HTTPS.
 pub(crate) async fn handshake(
     stream: TcpStream,
     config: Arc<ServerConfig>,
@@ -68,7 +72,7 @@ pub(crate) async fn handshake(
 }
 
 fn plain_http() -> String {
-    let text = "This port speaks HTTPS: write https:// in the address.\n";
+    let text = "This port requires HTTPS: use https:// in the address.\n";
     format!(
         "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: {}\r\n\r\n{text}",
         text.len()
@@ -91,7 +95,7 @@ mod tests {
         tokio::task::yield_now().await;
         let waiting = queue.take_turn(future::ready(()));
         let mut waiting = pin!(waiting);
-        assert!(time::timeout(PROMPT / 5, &mut waiting).await.is_err(), "all places are taken");
-        time::timeout(PROMPT * 20, waiting).await.expect("a slow client gave up its place");
+        assert!(time::timeout(PROMPT / 5, &mut waiting).await.is_err(), "all permits are in use");
+        time::timeout(PROMPT * 20, waiting).await.expect("a slow client released its permit");
     }
 }

@@ -1,4 +1,4 @@
-//! Listening sockets, and backoff when accepting fails.
+//! Creates listening sockets, and backs off when `accept` fails.
 
 use std::{
     io,
@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 /// all clients to reconnect at the same time.
 const BACKLOG: i32 = 4096;
 
-/// Why a listener could not be created; `key` is the configuration key.
+/// An error creating a listener. `key` is the configuration key of the listener's address.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address} ({key}): {source}")]
 pub(crate) struct ListenError {
@@ -24,20 +24,22 @@ pub(crate) struct ListenError {
     source: io::Error,
 }
 
-/// Creates a non-blocking listener. On `[::]` it accepts IPv4 and IPv6, or IPv4 alone where the
-/// kernel has no IPv6.
+/// Creates a non-blocking TCP listener.
+///
+/// On `[::]` it accepts both IPv4 and IPv6, or only IPv4 if the kernel does not support IPv6.
 pub(crate) fn listen(key: &'static str, address: SocketAddr) -> Result<TcpListener, ListenError> {
     let listener = reserve(key, address)?;
     open(&listener).map_err(|source| ListenError { key, address, source })?;
     Ok(listener)
 }
 
-/// Binds the address like [`listen`], but connections are refused until [`open`] is called.
+/// Binds `address` without listening on it. Clients get "connection refused" until [`start_listening`] is
+/// called.
 pub(crate) fn reserve(key: &'static str, address: SocketAddr) -> Result<TcpListener, ListenError> {
     bind(address).map_err(|source| ListenError { key, address, source })
 }
 
-/// Starts accepting connections on a reserved port.
+/// Starts listening on a socket that was bound by [`reserve`].
 pub(crate) fn open(reserved: &TcpListener) -> io::Result<()> {
     SockRef::from(reserved).listen(BACKLOG)
 }
@@ -51,7 +53,8 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     }
 }
 
-/// Whether `[::]` could not be bound because the kernel was built or started without IPv6.
+/// Returns whether an error from binding `[::]` means that the kernel has no IPv6 support, or has it
+/// disabled.
 fn lacks_ipv6(error: &io::Error) -> bool {
     [Errno::AFNOSUPPORT, Errno::ADDRNOTAVAIL]
         .iter()
@@ -69,7 +72,8 @@ fn bind_exactly(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-/// Backoff after failed accepts: a lack of file descriptors does not go away by retrying faster.
+/// Exponential backoff for failed `accept` calls. Retrying immediately does not help when file descriptors
+/// are exhausted.
 pub(crate) struct AcceptBackoff {
     /// Number of consecutive failures.
     failures: u32,
@@ -82,7 +86,8 @@ impl AcceptBackoff {
         Self { failures: 0 }
     }
 
-    /// Returns the accepted connection, or `None` after a failure and its backoff.
+    /// Handles the result of an `accept` call. Returns the connection, or `None` on failure, after any
+    /// backoff delay.
     pub(crate) async fn after(
         &mut self,
         accepted: io::Result<(TcpStream, SocketAddr)>,
@@ -117,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_that_is_taken_is_named_with_its_key() {
+    fn a_port_conflict_reports_the_address_and_configuration_key() {
         let first =
             listen("listeners.irc.address", SocketAddr::from(([127, 0, 0, 1], 0))).expect("a free port");
         let address = first.local_addr().expect("bound");

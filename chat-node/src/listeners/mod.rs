@@ -1,10 +1,12 @@
-//! Binds all listeners of a node before anything else, so that a port in use is reported at once.
-//! Until the node can serve clients, their connections are refused, and they try another node
-//! instead of waiting.
+//! Binds the node's listeners and accepts connections.
 //!
-//! - Accepting: the thread (`acceptor.rs`), IRC (`tcp.rs`), limits per node and address (`admission.rs`).
-//! - HTTP: limits of requests (`http.rs`), `https.rs`, the web client with its headers and the WebSocket
-//!   handshake (`web.rs`), pages of other sites (`origin.rs`).
+//! All ports are bound first during startup, so that a port conflict is reported immediately. Until the node
+//! can serve clients, they get "connection refused" and try another node instead of waiting.
+//!
+//! - Accepting: the acceptor thread (`acceptor.rs`), IRC connections (`tcp.rs`), and connection limits per
+//!   node and per address (`admission.rs`).
+//! - HTTP: request limits (`http.rs`), TLS handshakes (`https.rs`), the web client and the WebSocket
+//!   handshake (`web.rs`), and origin checks (`origin.rs`).
 //! - Proxies: `trusted_proxies.rs`, `proxy_protocol.rs`, `forwarded.rs`.
 
 pub(crate) mod acceptor;
@@ -33,7 +35,7 @@ use crate::{
     },
 };
 
-/// Listeners for clients.
+/// The listeners for IRC and web clients.
 pub(crate) struct ClientListeners {
     pub(crate) irc: Vec<IrcEndpoint>,
     pub(crate) web: Vec<WebEndpoint>,
@@ -42,13 +44,13 @@ pub(crate) struct ClientListeners {
 
 pub(crate) struct IrcEndpoint {
     pub(crate) listener: std::net::TcpListener,
-    /// If set, the listener uses TLS.
+    /// The listener's TLS certificate, or `None` for plaintext IRC.
     pub(crate) certificate: Option<Arc<Certificate>>,
 }
 
 pub(crate) struct WebEndpoint {
     pub(crate) listener: std::net::TcpListener,
-    /// If set, the listener uses TLS.
+    /// The listener's TLS certificate, or `None` for plain HTTP.
     pub(crate) certificate: Option<Arc<Certificate>>,
     pub(crate) allowed_origins: Vec<String>,
 }
@@ -61,14 +63,14 @@ pub(crate) struct AdminListeners {
     pub(crate) control: Option<(tokio::net::TcpListener, Arc<Certificate>)>,
 }
 
-/// Listener for the other nodes.
+/// The listener for connections from other chat nodes.
 pub(crate) struct PeerEndpoint {
     pub(crate) listener: std::net::TcpListener,
-    /// If set, the listener uses TLS.
+    /// The listener's TLS certificate, or `None` if peer connections are not encrypted.
     pub(crate) certificate: Option<Arc<Certificate>>,
 }
 
-/// Addresses for the "ready" log line.
+/// The bound address of each listener, as shown in the "ready" log line.
 #[derive(Clone, Copy)]
 pub(crate) struct ListenerAddresses {
     pub(crate) irc: DisplayAddress,
@@ -102,11 +104,11 @@ impl fmt::Display for DisplayAddress {
 pub(crate) enum BindError {
     #[error(transparent)]
     Listen(#[from] ListenError),
-    #[error("the system cannot provide a listener: {0}")]
+    #[error("cannot set up a listener: {0}")]
     System(#[from] io::Error),
 }
 
-/// Binds the listeners that the configuration requests. Must be called on a Tokio runtime.
+/// Binds all configured listeners. Must be called within a Tokio runtime.
 pub(crate) fn bind(
     listeners: &Listeners,
     certificates: &Certificates,
@@ -121,7 +123,7 @@ pub(crate) fn bind(
     let reserve_port = |key, address| with_address(reserve(key, address));
     let open = |key, address| with_address(listen(key, address));
     let certificate = |certificate: &Option<Arc<Certificate>>| {
-        Arc::clone(certificate.as_ref().expect("the certificates are those of these listeners"))
+        Arc::clone(certificate.as_ref().expect("every TLS listener has a loaded certificate"))
     };
     let mut addresses = ListenerAddresses {
         irc: DisplayAddress(None),

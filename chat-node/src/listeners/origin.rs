@@ -1,4 +1,5 @@
-//! Which web pages may open a WebSocket: the node's own, and those that the listener names.
+//! Checks the origin of WebSocket requests. Only the node's own pages and the listener's `allowedOrigins` may
+//! connect.
 
 use std::{
     sync::{Mutex, PoisonError},
@@ -11,17 +12,18 @@ use crate::listeners::forwarded;
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Facts about a request besides its headers.
+/// The policy that decides which web origins may open a WebSocket.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Origins<'a> {
-    /// `allowedOrigins` of the listener.
+    /// The origins listed in the listener's `allowedOrigins` setting.
     pub(crate) allowed: &'a [String],
-    /// The request comes from a trusted proxy, which may have replaced `Host`.
+    /// Whether the request comes from a trusted proxy, which may have rewritten the `Host` header.
     pub(crate) is_proxied: bool,
 }
 
 impl Origins<'_> {
-    /// Whether a page of this origin may connect. If not, the log says what to change.
+    /// Returns whether a page from `origin` may connect. If not, logs a warning that explains how to allow
+    /// it.
     pub(crate) fn accept(self, origin: &str, headers: &HeaderMap) -> bool {
         let host = headers.get(HOST).and_then(|host| host.to_str().ok());
         let accepted = host.is_some_and(|host| is_at(origin, host))
@@ -34,7 +36,9 @@ impl Origins<'_> {
     }
 }
 
-/// Browsers leave out the default port, which some proxies add.
+/// Returns whether `origin` refers to `host`.
+///
+/// The default port is optional in `host`, because browsers omit it and some proxies add it.
 fn is_at(origin: &str, host: &str) -> bool {
     [("https://", ":443"), ("http://", ":80")].into_iter().any(|(scheme, port)| {
         origin.strip_prefix(scheme).is_some_and(|from| {
@@ -52,8 +56,9 @@ fn warn(origin: &str, host: &str) {
         tracing::warn!(
             origin,
             host,
-            "refused a web page whose origin is not this host. If it is yours, let the proxy keep the header Host \
-             (nginx: proxy_set_header Host $http_host), or add the origin to the listener's allowedOrigins"
+            "rejected a web page whose origin does not match this host. If the page is yours, configure the proxy to \
+             preserve the Host header (nginx: proxy_set_header Host $http_host), or add the origin to the listener's \
+             allowedOrigins"
         );
     }
 }

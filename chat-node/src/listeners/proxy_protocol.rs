@@ -1,5 +1,5 @@
 //! Reads the header of the [PROXY protocol](https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt),
-//! versions 1 and 2, with which a proxy names its client before it passes on the client's bytes.
+//! versions 1 and 2. A proxy sends this header to identify the client before it forwards the client's data.
 
 use std::time::Duration;
 
@@ -12,29 +12,34 @@ use tokio::{
 
 use crate::listeners::trusted_proxies::Client;
 
-/// First bytes of version 1.
+/// The first bytes of a PROXY protocol version 1 header.
 const V1_SIGNATURE: &[u8] = b"PROXY ";
-/// Time limit for a header, or for the first bytes of a client without one.
+/// Timeout for receiving the PROXY header, or the first bytes of a connection that has none.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Time until more bytes of an incomplete header are looked for. The kernel does not announce them,
-/// because the first ones were left in the socket.
+/// Delay before peeking again at an incomplete PROXY header.
+///
+/// Polling is needed because peeked bytes stay in the socket, so readiness does not signal that more have
+/// arrived.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
-/// Maximum size of a header. Version 2 may contain the client's certificate.
+/// Maximum size of a PROXY header. A version 2 header may contain the client's certificate.
 const MAX_BYTES: usize = 16 * 1024;
 
-/// Reads the header if there is one, and nothing of what follows it. Returns the client that it
-/// names; `None` without a header, or if the proxy speaks for itself, as it does in health checks.
+/// Reads the PROXY header, if present, and returns the client that it identifies. Any data after the header
+/// stays in the socket.
+///
+/// Returns `None` if there is no header, or if the header has no client address, as in a proxy's health
+/// checks.
 pub(crate) async fn read_header(stream: &mut TcpStream) -> Result<Option<Client>, ParseError> {
     let deadline = Instant::now() + TIMEOUT;
     let mut buffer = vec![0; MAX_BYTES];
     loop {
-        // A silent client, a closed and a broken connection are for the one who reads next.
+        // Leave a timeout, a closed connection or an I/O error for the next reader of the socket to handle.
         let Ok(Ok(count @ 1..)) = timeout_at(deadline, stream.peek(&mut buffer)).await else {
             return Ok(None);
         };
         match proxy_protocol_rs::parse(&buffer[..count]) {
             Ok((header, length)) => {
-                // These bytes are there, so this neither waits nor fails.
+                // These bytes were just peeked, so the read neither blocks nor fails.
                 let _ = stream.read_exact(&mut buffer[..length]).await;
                 return Ok(client(&header));
             }

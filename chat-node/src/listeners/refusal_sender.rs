@@ -1,4 +1,4 @@
-//! Sends refused clients the reason why they cannot connect.
+//! Tells rejected clients why they cannot connect.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -9,9 +9,9 @@ use tokio::{
     time,
 };
 
-/// Maximum number of refused connections that stay open until the client has closed them.
+/// Maximum number of rejected connections that are kept open while waiting for the client to close them.
 const MAX_CONCURRENT: usize = 64;
-/// Time limit for sending the text.
+/// Timeout for sending the rejection message and waiting for the client to close the connection.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
@@ -24,24 +24,26 @@ impl RefusalSender {
         Self { permits: Arc::new(Semaphore::new(MAX_CONCURRENT)) }
     }
 
-    /// Sends the text and closes the connection in a background task.
+    /// Sends `text` and closes the connection, without blocking the caller.
     pub(crate) fn send_and_close(&self, stream: TcpStream, text: String) {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
-            // The empty buffer of a new socket takes the text at once. A reset may follow it.
+            // A new socket's send buffer is empty, so the write completes immediately. The client may receive
+            // a TCP reset after the text.
             let _ =
                 stream.into_std().and_then(|mut stream| io::Write::write_all(&mut stream, text.as_bytes()));
             return;
         };
         tokio::spawn(async move {
-            // A client that does not read misses the text.
+            // A client that does not read in time misses the message.
             let _ = time::timeout(TIMEOUT, send_and_close(stream, &text)).await;
             drop(permit);
         });
     }
 }
 
-/// Reads and discards what the client sends in the meantime. Unread bytes would turn the close into
-/// a reset, which could overtake the text.
+/// Sends `text`, then discards incoming data until the client closes the connection.
+///
+/// Closing a socket with unread data causes a TCP reset, which could make the client lose the text.
 async fn send_and_close(mut stream: TcpStream, text: &str) -> io::Result<()> {
     stream.write_all(text.as_bytes()).await?;
     stream.shutdown().await?;

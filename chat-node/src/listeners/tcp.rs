@@ -18,27 +18,30 @@ use crate::{
     worker::pool::{Incoming, WorkerPool},
 };
 
-/// TCP keepalive time. PING detects dead clients; this covers connections that only the kernel
-/// still knows, such as lingering ones.
+/// Idle time before TCP keepalive probes start.
+///
+/// IRC `PING` detects dead clients. Keepalive covers connections that only the kernel still tracks, such as
+/// lingering sockets.
 const KEEPALIVE: Duration = Duration::from_secs(120);
 
-/// Data shared by the connections of one listener.
+/// Data shared by the connections of one IRC listener.
 pub(crate) struct IrcContext {
-    /// With a certificate, the connections use TLS and the workers perform the handshakes.
+    /// The listener's TLS certificate, or `None` for plaintext IRC. The worker threads perform the TLS
+    /// handshakes.
     pub(crate) certificate: Option<Arc<Certificate>>,
     pub(crate) trusted_proxies: Arc<TrustedProxies>,
     pub(crate) worker_pool: Arc<WorkerPool>,
     pub(crate) refusal_sender: RefusalSender,
 }
 
-/// Accepts connections and passes them to workers until it is dropped.
+/// Accepts IRC connections and passes them to the workers, until the future is dropped.
 pub(crate) async fn accept(listener: TcpListener, admission: Arc<Admission>, irc: Arc<IrcContext>) {
     let mut backoff = AcceptBackoff::new();
     loop {
         let Some((stream, peer)) = backoff.after(listener.accept().await).await else { continue };
         match admission.admit(irc.worker_pool.expected_wait()) {
             Ok(permit) => {
-                // A task, because a proxy may take its time to name the client.
+                // Use a separate task, because a proxy may be slow to send its PROXY header.
                 tokio::spawn(handle_connection(stream, peer.ip(), permit, Arc::clone(&irc)));
             }
             Err(refusal) => irc.refuse(stream, refusal),
@@ -71,20 +74,21 @@ impl IrcContext {
     }
 
     fn refuse(&self, stream: TcpStream, refusal: Refusal) {
-        // With TLS, a refusal would first need a handshake, which is too expensive for a full node.
+        // On a TLS listener, sending the reason would require a handshake, which is too expensive for a full
+        // node.
         if self.certificate.is_none() {
             self.refusal_sender.send_and_close(stream, format!("ERROR :{}\r\n", refusal.text()));
         }
     }
 }
 
-/// Server side of a new TLS connection, before the client's handshake.
+/// Creates the server-side TLS state for a new connection, before the handshake.
 fn begin(certificate: &Certificate) -> Box<ServerConnection> {
     let connection = ServerConnection::new(certificate.config());
     Box::new(connection.expect("the configuration was made from defaults that are valid"))
 }
 
-/// Sets the options of a client socket and detaches it from this runtime.
+/// Enables `TCP_NODELAY` and keepalive on a client socket, and detaches it from the Tokio runtime.
 pub(crate) fn prepare(stream: TcpStream) -> std::io::Result<std::net::TcpStream> {
     stream.set_nodelay(true)?;
     SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;

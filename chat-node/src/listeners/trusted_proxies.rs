@@ -1,4 +1,4 @@
-//! The proxies that are trusted to name the clients behind them.
+//! The proxies that are trusted to report their clients' addresses.
 
 use std::{
     collections::BTreeMap,
@@ -16,17 +16,17 @@ use crate::listeners::{
     proxy_protocol,
 };
 
-/// Time between two warnings about the same proxy. What a proxy sends may come from its clients,
-/// who must not be able to fill the log.
+/// Minimum interval between warnings about the same proxy. It prevents the proxy's clients from flooding the
+/// log with invalid input.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of proxies whose last warning is remembered.
+/// Maximum number of proxies for which the time of the last warning is stored.
 const MAX_WARNED: usize = 1_000;
 
-/// The client at the other end of a connection.
+/// The IP address and TLS status of a connected client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Client {
     pub(crate) address: IpAddr,
-    /// Whether the client uses TLS, to this node or to a proxy.
+    /// Whether the client connected with TLS, either to this node or to a proxy.
     pub(crate) secure: bool,
 }
 
@@ -46,8 +46,10 @@ impl TrustedProxies {
         self.networks.iter().any(|network| network.contains(&address))
     }
 
-    /// Finds out who is at the other end of a new connection from this address. Returns `None` if
-    /// a trusted proxy sent an invalid header.
+    /// Identifies the client of a new connection from `peer`, reading the PROXY header if `peer` is a trusted
+    /// proxy.
+    ///
+    /// Returns `None` if the header is invalid.
     pub(crate) async fn client_of(&self, stream: &mut TcpStream, peer: IpAddr) -> Option<Client> {
         let peer = peer.to_canonical();
         let direct = Client { address: peer, secure: false };
@@ -63,13 +65,14 @@ impl TrustedProxies {
         }
     }
 
-    /// Counts a connection for its client's address. That of a proxy stands for many clients, so it
-    /// is exempt.
+    /// Counts a connection against the per-address connection limit of `client`.
+    ///
+    /// Trusted proxies are exempt, because one proxy address represents many clients.
     pub(crate) fn count(&self, permit: &mut Permit, client: Client) -> Result<(), Refusal> {
         if self.contains(client.address) { Ok(()) } else { permit.count_for(client.address) }
     }
 
-    /// Logs why a connection of this proxy was closed.
+    /// Logs a rate-limited warning that a connection from `proxy` was closed because of an invalid header.
     pub(crate) fn warn(&self, proxy: IpAddr, error: &dyn Display) {
         let now = Instant::now();
         let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
@@ -80,13 +83,13 @@ impl TrustedProxies {
             warned.clear();
         }
         warned.insert(proxy, now);
-        // The text may quote the client.
+        // Escape the error, because it may contain input from the client.
         let reason = error.to_string().escape_debug().to_string();
         tracing::warn!(
             %proxy,
             reason,
-            "closed a connection of a trusted proxy, because it does not name a client correctly: correct the \
-             proxy, or remove it from listeners.trustedProxies"
+            "closed a connection from a trusted proxy that did not identify its client correctly: fix the proxy's \
+             configuration, or remove it from listeners.trustedProxies"
         );
     }
 }
@@ -96,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn networks_are_those_of_the_canonical_address() {
+    fn addresses_are_canonicalized_before_matching() {
         let networks = ["10.0.0.0/8", "2001:db8::/32"].map(|text| text.parse().expect("a network"));
         let proxies = TrustedProxies::new(networks.into());
         for (address, expected) in [

@@ -1,4 +1,4 @@
-//! Serves the web page, and the handshake that turns a request for `/irc` into a WebSocket.
+//! Serves the web client, and upgrades requests for `/irc` to WebSockets.
 
 use bytes::Bytes;
 use chat_session::Framing;
@@ -22,8 +22,8 @@ use crate::listeners::{
 /// Path of the WebSocket endpoint.
 const WEBSOCKET_PATH: &str = "/irc";
 
-/// Content security policy: only files from this server are executed or loaded, and the page cannot
-/// be framed.
+/// The `Content-Security-Policy` header. The page may only load and run files from this server, and cannot be
+/// framed.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
@@ -36,24 +36,27 @@ struct Asset {
 
 const ASSETS: &[Asset] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
 
-/// Path of what the page shows of the room before anybody has connected.
+/// Path of the JSON document with the room information that the web client shows before it connects.
 const ROOM_PATH: &str = "/room.json";
 
-/// In this header, the page asks whether it may connect: a browser does not tell it why a WebSocket has failed.
+/// Request header in which the web client sends its origin, to ask whether that origin is allowed.
+///
+/// Browsers do not tell a page why a WebSocket handshake failed.
 const PAGE_ORIGIN: HeaderName = HeaderName::from_static("page-origin");
 
-/// Facts for the login form of the page. Everybody can read it.
+/// Public information about the room, used by the web client's login form.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RoomInfo {
     account_required: bool,
-    /// The channels that the form proposes.
+    /// The channels that the login form suggests joining.
     channels: Vec<String>,
-    /// The page is also served over TLS, so it takes no password without.
+    /// Whether the web client is also served over HTTPS. If so, it does not accept passwords over plain HTTP.
     has_tls: bool,
-    /// The host of the identity provider.
+    /// The host name of the OpenID Connect provider, if one is configured.
     identity_provider: Option<String>,
     network: String,
+    /// Whether the requesting page's origin is not allowed to open a WebSocket.
     refuses_page: bool,
 }
 
@@ -81,20 +84,20 @@ impl RoomInfo {
     }
 }
 
-/// How to continue with a request.
+/// The outcome of handling an HTTP request: a plain response or a WebSocket upgrade.
 pub(crate) enum Answer {
     Respond(Response<Body>),
-    /// Sends the response, which accepts a WebSocket; the connection is then upgraded.
+    /// Send the handshake response, then upgrade the connection to a WebSocket with the given framing.
     Upgrade(Response<Body>, Framing),
 }
 
-/// Answers one request.
+/// Handles an HTTP request, which is either a WebSocket handshake or a request for the web client's content.
 pub(crate) fn answer<B>(
     request: &Request<B>,
     origins: Origins<'_>,
     room_info: impl FnOnce() -> RoomInfo,
 ) -> Answer {
-    // People also write `ws://HOST:8080/` into their clients.
+    // Accept WebSockets on any path, because users also enter `ws://HOST:8080/` in their clients.
     if request.uri().path() == WEBSOCKET_PATH || has_token(request.headers(), UPGRADE, "websocket") {
         return match handshake(request, origins) {
             Ok((response, framing)) => Answer::Upgrade(response, framing),
@@ -113,7 +116,7 @@ fn page<B>(
         None if request.uri().path() == ROOM_PATH => {
             let refuses_page = !may_open(request.headers(), PAGE_ORIGIN, origins);
             let room =
-                serde_json::to_vec(&RoomInfo { refuses_page, ..room_info() }).expect("its keys are texts");
+                serde_json::to_vec(&RoomInfo { refuses_page, ..room_info() }).expect("all keys are strings");
             let mut response = Response::new(http::full(Bytes::from(room)));
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
             response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
@@ -129,7 +132,7 @@ fn page<B>(
     response
 }
 
-/// Adds the headers that keep other pages from using this response.
+/// Adds security headers, which prevent other sites from embedding or using the response.
 pub(crate) fn protect(response: &mut Response<Body>) {
     for (name, value) in [
         (CONTENT_SECURITY_POLICY, POLICY),
@@ -144,9 +147,10 @@ pub(crate) fn protect(response: &mut Response<Body>) {
     }
 }
 
-fn serve(asset: &'static Asset, asked: &HeaderMap) -> Response<Body> {
-    let fresh = asked.get(IF_NONE_MATCH).and_then(|value| value.to_str().ok()).is_some_and(|known| {
-        known
+fn serve(asset: &'static Asset, request_headers: &HeaderMap) -> Response<Body> {
+    let if_none_match = request_headers.get(IF_NONE_MATCH).and_then(|value| value.to_str().ok());
+    let fresh = if_none_match.is_some_and(|etags| {
+        etags
             .split(',')
             .map(|etag| etag.trim().trim_start_matches("W/"))
             .any(|etag| etag == asset.etag || etag == "*")
@@ -167,14 +171,15 @@ fn serve(asset: &'static Asset, asked: &HeaderMap) -> Response<Body> {
     response
 }
 
-/// Performs the handshake (RFC 6455 section 4.2) and selects a sub-protocol of the IRCv3 WebSocket
-/// specification.
+/// Validates a WebSocket handshake request (RFC 6455 section 4.2) and selects an IRCv3 subprotocol.
+///
+/// Returns the response that accepts the upgrade and the framing to use, or an error response.
 fn handshake<B>(
     request: &Request<B>,
     origins: Origins<'_>,
 ) -> Result<(Response<Body>, Framing), Box<Response<Body>>> {
     let headers = request.headers();
-    let refuse = |status, why: &'static str| Err(Box::new(http::text(status, why)));
+    let reject = |status, why: &'static str| Err(Box::new(http::text(status, why)));
     if request.method() != Method::GET {
         return Err(Box::new(http::method_not_allowed("GET")));
     }
@@ -192,36 +197,38 @@ fn handshake<B>(
     // The key is 16 bytes in Base64.
     let key = headers.get(SEC_WEBSOCKET_KEY).map_or(&b""[..], HeaderValue::as_bytes);
     if request.version() != Version::HTTP_11 || key.len() != 24 || !key.ends_with(b"==") {
-        return refuse(StatusCode::BAD_REQUEST, "This is not a WebSocket handshake.\n");
+        return reject(StatusCode::BAD_REQUEST, "This is not a WebSocket handshake.\n");
     }
     if !may_open(headers, ORIGIN, origins) {
-        return refuse(
+        return reject(
             StatusCode::FORBIDDEN,
-            "Pages of this origin may not connect here; the listener's allowedOrigins in the server's configuration does not list it.\n",
+            "This origin may not connect: it is not listed in the listener's allowedOrigins in the server's configuration.\n",
         );
     }
     let (protocol, framing) = sub_protocol(headers);
 
     let mut response = Response::new(http::full(Bytes::new()));
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-    let answers = response.headers_mut();
-    answers.insert(UPGRADE, HeaderValue::from_static("websocket"));
-    answers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+    let response_headers = response.headers_mut();
+    response_headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+    response_headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     let accept = HeaderValue::from_str(&derive_accept_key(key)).expect("Base64 is visible ASCII");
-    answers.insert(SEC_WEBSOCKET_ACCEPT, accept);
+    response_headers.insert(SEC_WEBSOCKET_ACCEPT, accept);
     if let Some(protocol) = protocol {
-        answers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(protocol));
+        response_headers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(protocol));
     }
     Ok((response, framing))
 }
 
-/// Whether the origin in this header is accepted. Only browsers send one; other clients are accepted.
+/// Returns whether the origin in the header `name` is allowed.
+///
+/// A request without the header is allowed, because only browsers send an origin.
 fn may_open(headers: &HeaderMap, name: HeaderName, origins: Origins<'_>) -> bool {
     headers.get(name).is_none_or(|origin| origin.to_str().is_ok_and(|origin| origins.accept(origin, headers)))
 }
 
-/// The first supported sub-protocol that the client offers. Without an offer, lines are sent as
-/// text.
+/// Returns the first supported WebSocket subprotocol that the client offers, and its framing. Defaults to
+/// text frames without a subprotocol.
 fn sub_protocol(headers: &HeaderMap) -> (Option<&'static str>, Framing) {
     tokens(headers, SEC_WEBSOCKET_PROTOCOL)
         .find_map(|offered| match offered {
@@ -236,7 +243,7 @@ fn has_token(headers: &HeaderMap, name: HeaderName, wanted: &str) -> bool {
     tokens(headers, name).any(|token| token.eq_ignore_ascii_case(wanted))
 }
 
-/// The comma-separated values of a header that may occur several times.
+/// Returns the comma-separated values from all occurrences of the header `name`.
 fn tokens(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     headers
         .get_all(name)
@@ -267,7 +274,8 @@ mod tests {
         request.body(()).expect("a valid request")
     }
 
-    /// A normal handshake with some headers replaced, or removed by an empty value.
+    /// Sends a valid WebSocket handshake with the headers in `changes` replaced. An empty value removes the
+    /// header.
     fn opening(changes: &[(&str, &str)]) -> (Response<Body>, Option<Framing>) {
         let mut headers: Vec<_> = OPENING
             .into_iter()
@@ -305,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_of_the_specification() {
+    fn the_handshake_example_of_rfc_6455_is_accepted() {
         let (response, framing) = opening(&[]);
         assert_eq!(response.status(), StatusCode::SWITCHING_PROTOCOLS);
         // The example in section 1.3 of RFC 6455.
@@ -323,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn origins() {
+    fn only_own_and_allowed_origins_are_accepted() {
         for (origin, expected) in [
             ("", 101),
             ("http://chat.example.org:8080", 101),
@@ -375,7 +383,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_page_is_told_the_channels_that_everybody_can_join() {
+    async fn room_info_lists_only_public_channels() {
         let body =
             http_body_util::BodyExt::collect(get("/room.json", &[]).into_body()).await.expect("a body");
         let expected = r##"{"accountRequired":false,"channels":["#lounge"],"hasTls":false,"identityProvider":null,"network":"lounge","refusesPage":false}"##;

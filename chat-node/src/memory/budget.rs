@@ -1,4 +1,4 @@
-//! The sizes of the buffers, which follow from the memory limit.
+//! Derives the buffer sizes from the memory limit.
 
 use std::sync::LazyLock;
 
@@ -12,27 +12,32 @@ use contract::{
 
 use super::cgroup::Cgroup;
 
-/// More memory than this does not make a node faster.
+/// The memory limit above which buffers stop growing, because more memory does not make a node faster. The
+/// replay buffer is the exception.
 pub(super) const PLENTY: u64 = 1024 * MIB;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryBudget {
     pub(crate) segments: MemoryLimits,
     pub(crate) replay: ReplayBudget,
-    /// Size of a shard's newest messages at which a worker takes no more, as history counts them.
+    /// Maximum size of a shard's messages that are held only in memory. At this size, a worker stops
+    /// accepting new messages.
+    ///
+    /// The size is measured by the history's own accounting.
     pub(crate) tail_bytes: u64,
-    /// Their size that asks for a snapshot.
+    /// Size of a shard's messages held only in memory at which a snapshot is triggered.
     pub(crate) tail_snapshot_bytes: u64,
     pub(crate) segment_options: Options,
-    /// Size of a shard's entries that asks for a snapshot. A replicated log has twice as much in memory.
+    /// Size of a shard's log entries at which a snapshot is triggered. A Raft log keeps twice this amount in
+    /// memory.
     pub(crate) snapshot_bytes: u64,
-    /// Further entries that a replicated log keeps for a slow member.
+    /// Maximum size of the additional log entries that a Raft log retains for a lagging member.
     pub(crate) lag_limit_bytes: usize,
-    /// Output that may wait for the clients of a worker while memory is low.
+    /// Maximum total size of the output buffered for a worker's clients while memory is low.
     pub(crate) scarce_output_bytes: usize,
 }
 
-/// As it was at the start.
+/// The cgroup's memory limit at startup, or `u64::MAX` if there is none.
 static LIMIT: LazyLock<u64> = LazyLock::new(|| Cgroup::of_process().map_or(u64::MAX, |cgroup| cgroup.limit));
 
 pub(super) fn limit() -> u64 {
@@ -43,23 +48,29 @@ fn small(bytes: u64) -> usize {
     usize::try_from(bytes).expect("a small number")
 }
 
-/// The queues to and from the log. Their contents take nearly three times the size with which they count.
+/// Returns log options whose append queue and subscriber buffers are sized for the memory limit.
+///
+/// Queued data uses nearly three times as much memory as its accounted size.
 pub(crate) fn log_queues() -> HandleOptions {
     let share = |part: u64| small((limit() / part).max(2 * MIB));
     HandleOptions { queue_bytes: share(64), subscriber_buffer_bytes: share(128), ..HandleOptions::default() }
 }
 
-/// The same for a log that several nodes share.
+/// Returns the options of a shared log with the queue sizes adjusted to the memory limit.
 pub(crate) fn with_log_queues(options: &SharedOptions) -> SharedOptions {
     let HandleOptions { queue_bytes, subscriber_buffer_bytes, .. } = log_queues();
     SharedOptions { queue_bytes, subscriber_buffer_bytes, ..options.clone() }
 }
 
-/// The events of the channel shards take an eighth of the limit. Workers share the messages, but not the rest of an event.
-fn replay_budget(limit: u64, shards: u64, workers: u64) -> ReplayBudget {
-    let (full, event_bytes) = (ReplayBudget::FULL.0, 340 + 172 * workers);
-    // Each of more than 16 shards keeps a 16th.
-    let events = u32::try_from(limit / 8 / event_bytes * 16 / shards.max(16)).unwrap_or(full);
+/// Returns the number of channel events to retain for resuming clients, so that they use about an eighth of
+/// `limit_bytes`.
+///
+/// An event's size grows with the number of workers, because workers share only its message.
+fn replay_budget(limit_bytes: u64, shards: u64, workers: u64) -> ReplayBudget {
+    let full = ReplayBudget::FULL.0;
+    let event_bytes = 340 + 172 * workers;
+    // With more than 16 shards, each shard still retains a 16th of the budget, so scale the budget down.
+    let events = u32::try_from(limit_bytes / 8 / event_bytes * 16 / shards.max(16)).unwrap_or(full);
     ReplayBudget(events.clamp(full / 8, full))
 }
 
@@ -95,7 +106,8 @@ impl MemoryBudget {
         budget
     }
 
-    /// A few dozen messages make a segment of several chunks, so that tests meet compactions all the time.
+    /// Shrinks history segments for tests, so that compaction runs frequently. A few dozen messages then fill
+    /// a segment of several chunks.
     #[cfg(debug_assertions)]
     fn with_small_segments(self) -> Self {
         let segment_options = Options {

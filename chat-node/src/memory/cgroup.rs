@@ -1,17 +1,18 @@
-//! The memory controller of Linux, in both versions.
+//! Reads the memory limit and usage from the Linux memory controller, for cgroup v1 and v2.
 
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
-/// The first version has a huge number in place of "max".
+/// Limits at or above this value mean "unlimited". cgroup v1 reports a huge number instead of "max".
 const NO_LIMIT: u64 = 1 << 60;
 
+/// The file names and statistics keys of the memory controller in one cgroup version.
 struct Version {
     limit: &'static str,
     usage: &'static str,
-    /// The lines of `memory.stat` with caches, which the kernel frees before it kills a process.
+    /// The keys in `memory.stat` that count caches, which the kernel reclaims before it kills a process.
     caches: &'static [&'static str],
 }
 
@@ -38,7 +39,11 @@ impl Cgroup {
         Self::find(Path::new("/sys/fs/cgroup"), &fs::read_to_string("/proc/self/cgroup").ok()?)
     }
 
-    /// Of the process's cgroup and those above it, the one with the lowest limit. In a container, the root is its own.
+    /// Returns the cgroup with the lowest memory limit among the process's cgroup and its ancestors, or
+    /// `None` if none has a limit.
+    ///
+    /// `cgroups` is the content of `/proc/self/cgroup`. Inside a container, `root` is the container's own
+    /// cgroup.
     fn find(root: &Path, cgroups: &str) -> Option<Self> {
         let hierarchies = cgroups.lines().filter_map(|line| {
             let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
@@ -59,13 +64,16 @@ impl Cgroup {
         limited.filter(|cgroup| cgroup.limit < NO_LIMIT).min_by_key(|cgroup| cgroup.limit)
     }
 
-    /// A running container may be resized.
+    /// Reads the memory limit again, because a running container can be resized.
     pub(super) fn reload_limit(&mut self) {
         let Ok(text) = fs::read_to_string(self.directory.join(self.version.limit)) else { return };
         self.limit = text.trim().parse().unwrap_or(NO_LIMIT);
     }
 
-    /// Bytes that the kernel cannot free: of all processes in the cgroup, and its own for their sockets.
+    /// Returns the cgroup's memory usage in bytes, excluding reclaimable caches. Returns `None` if it cannot
+    /// be read.
+    ///
+    /// The usage covers all processes in the cgroup and the kernel's memory for their sockets.
     pub(super) fn used(&self) -> Option<u64> {
         let usage = || number(&self.directory.join(self.version.usage));
         let before = usage()?;
@@ -74,7 +82,8 @@ impl Cgroup {
             let (name, bytes) = line.split_once(' ')?;
             bytes.parse::<u64>().ok().filter(|_| self.version.caches.contains(&name))
         });
-        // A large file may have left or entered the cache between two reads.
+        // Use the lower of two readings, because a large file may have entered or left the page cache in
+        // between.
         Some(before.min(usage()?).saturating_sub(caches.sum()))
     }
 }
@@ -88,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_limit_counts_and_caches_do_not_in_both_versions() {
+    fn finds_the_lowest_limit_and_excludes_caches_in_v1_and_v2() {
         let root = tempfile::tempdir().unwrap();
         let files = [
             ("pod/memory.max", "500\n"),

@@ -1,5 +1,7 @@
-//! The thread that watches the memory of the node's cgroup. The buffers are bounded, but people, their connections and
-//! other processes of the container are not.
+//! The thread that monitors the memory usage of the node's cgroup.
+//!
+//! The buffers are bounded, but the memory used by users, their connections and other processes in the
+//! container is not.
 
 use std::{
     io,
@@ -14,16 +16,19 @@ use contract::history_size::MIB;
 use super::cgroup::Cgroup;
 use crate::{admin::shared_state::SharedState, worker::pool::WorkerCommand};
 
-/// Percent of the limit from which each pressure begins. It ends a little below.
+/// Memory usage, in percent of the limit, at which memory pressure becomes high.
 const HIGH: u64 = 85;
+/// Memory usage, in percent of the limit, at which memory pressure becomes critical.
 const CRITICAL: u64 = 95;
+/// Percentage points by which memory usage must fall below a threshold before the pressure level drops.
 const HYSTERESIS: u64 = 2;
 
-/// The fastest growth that is expected, which decides how often the thread looks.
+/// The highest expected growth rate of memory usage. It determines how often the usage is polled.
 const BYTES_PER_MS: u64 = MIB / 2;
-const INTERVAL_MS: (u64, u64) = (20, 1_000);
+const MIN_POLL_INTERVAL_MS: u64 = 20;
+const MAX_POLL_INTERVAL_MS: u64 = 1_000;
 
-/// Does nothing without a limit.
+/// Starts the thread that monitors memory usage. Does nothing if the process has no memory limit.
 pub(crate) fn start(node: &Arc<SharedState>) -> io::Result<()> {
     let (Some(cgroup), node) = (Cgroup::of_process(), Arc::downgrade(node)) else { return Ok(()) };
     thread::Builder::new().name("memory".to_owned()).spawn(move || watch(cgroup, &node)).map(drop)
@@ -34,14 +39,15 @@ fn watch(mut cgroup: Cgroup, node: &Weak<SharedState>) {
     while let Some(node) = node.upgrade() {
         cgroup.reload_limit();
         let limit = cgroup.limit;
-        // Reading fails for a moment if the process has no descriptor left.
+        // Reading fails temporarily if the process has run out of file descriptors.
         let measure = || {
             let used = cgroup.used();
             (used, used.map_or(pressure, |used| pressure_at(used * 100 / limit.max(1), pressure)))
         };
         let (mut used, mut next) = measure();
         if next != MemoryPressure::Low {
-            // The allocator returns free memory after a delay, and only while it is called, which an idle node does not do.
+            // The allocator releases free memory only after a delay and only when it is called, so an idle
+            // node would keep it.
             mimalloc::collect(true);
             (used, next) = measure();
         }
@@ -53,8 +59,9 @@ fn watch(mut cgroup: Cgroup, node: &Weak<SharedState>) {
             node.worker_pool.broadcast(|| WorkerCommand::MemoryPressure(pressure));
         }
         drop(node);
-        let until_high = (limit / 100 * HIGH).saturating_sub(used);
-        thread::sleep(Duration::from_millis((until_high / BYTES_PER_MS).clamp(INTERVAL_MS.0, INTERVAL_MS.1)));
+        let bytes_until_high = (limit / 100 * HIGH).saturating_sub(used);
+        let interval_ms = (bytes_until_high / BYTES_PER_MS).clamp(MIN_POLL_INTERVAL_MS, MAX_POLL_INTERVAL_MS);
+        thread::sleep(Duration::from_millis(interval_ms));
     }
 }
 
@@ -78,7 +85,7 @@ fn report(pressure: MemoryPressure, used_mib: u64, limit_mib: u64) {
         MemoryPressure::Critical => tracing::warn!(
             used_mib,
             limit_mib,
-            "the node is out of memory: messages wait, and are then refused. Raise its memory limit"
+            "the node is out of memory: new messages are delayed and eventually rejected. Raise its memory limit"
         ),
     }
 }
@@ -90,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pressure_ends_below_its_beginning() {
+    fn pressure_levels_have_hysteresis() {
         let mut pressure = Low;
         for (percent, expected) in [
             (84, Low),

@@ -1,5 +1,9 @@
-//! Keeps a node within the memory limit of its `cgroup.rs`: `budget.rs` sizes the buffers, and `guard.rs` tells the
-//! others when memory runs out anyway. `allocator.rs` has the settings of the allocator.
+//! Keeps the process within its cgroup's memory limit.
+//!
+//! - `cgroup.rs` reads the limit and the current usage.
+//! - `budget.rs` derives the buffer sizes from the limit.
+//! - `guard.rs` notifies the workers and the connection limiter when memory runs low anyway.
+//! - `allocator.rs` configures the allocator.
 
 pub(crate) mod allocator;
 pub(crate) mod budget;

@@ -1,4 +1,4 @@
-//! The consistent cut of a room's logs after a loss.
+//! Finds the positions at which the logs of all shards are consistent with each other after data loss.
 
 use chat_history::{RecoveryPoint, RestoredState};
 use chat_log::shared::store::{Snapshots, StoredEntry};
@@ -8,8 +8,9 @@ use chat_state::{
     ids::{Index, Lineage},
 };
 
-/// Finds the last entry of each shard up to which the logs are consistent with each other, when
-/// each may have lost its end.
+/// Returns the last log index of each shard at which all shards are consistent with each other.
+///
+/// Used for recovery when any shard may have lost its latest entries.
 pub(crate) fn consistent_cut(
     snapshots: Snapshots,
     shards: u16,

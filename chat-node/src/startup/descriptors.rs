@@ -1,15 +1,15 @@
-//! Raises the limit of file descriptors to what the configured connections need.
+//! Raises the file descriptor limit to fit the configured number of connections.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::listeners::admission::places_for_returning;
 
-/// File descriptors for everything except client sockets: listeners, log, epoll, admin connections,
-/// refusals in progress.
+/// Number of file descriptors reserved for everything except admitted clients: listeners, the log, epoll,
+/// admin connections and connections being rejected.
 const RESERVED: u64 = 256;
 
-/// Raises the limit of this process as far as the system allows, and logs a warning if that is not
-/// sufficient.
+/// Raises the process's file descriptor limit to fit `max_connections`. Logs a warning if the system does not
+/// allow enough descriptors.
 pub(crate) fn raise_limit(max_connections: u32) {
     let wanted = u64::from(max_connections) + u64::from(places_for_returning(max_connections)) + RESERVED;
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
@@ -22,7 +22,7 @@ pub(crate) fn raise_limit(max_connections: u32) {
         tracing::warn!(
             limit,
             wanted,
-            "limits.maxConnections asks for more file descriptors than this process may have: raise the limit \
+            "limits.maxConnections requires more file descriptors than this process may open: raise the limit \
              (ulimit -n, LimitNOFILE) or lower maxConnections"
         );
     }

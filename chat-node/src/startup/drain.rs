@@ -1,5 +1,4 @@
-//! Drains a node: refuses new clients, disconnects the others at a limited rate, and always ends by
-//! the deadline.
+//! Drains a node: rejects new clients and disconnects existing clients at a limited rate, within a deadline.
 
 use std::time::Duration;
 
@@ -10,25 +9,29 @@ use crate::{
     worker::pool::WorkerCommand,
 };
 
-/// Divisor of the deadline: this share is reserved for the last snapshots.
+/// The drain deadline divided by this value is the time reserved for the final snapshots.
 const SNAPSHOT_SHARE: u32 = 5;
-/// Minimum number of clients that each worker disconnects per second, so that a few clients do not
-/// take long.
+/// Minimum number of clients that each worker disconnects per second, so that a node with few clients drains
+/// quickly.
 const MIN_RATE: u32 = 50;
-/// Disconnects all clients at once.
+/// Maximum number of clients that each worker disconnects per second. In effect, this disconnects all clients
+/// at once.
 const MAX_RATE: u32 = 1_000_000;
-/// Time for load balancers to notice that the node is shutting down. Clients that are disconnected
-/// earlier would be sent back to this node, whose port is closed; until then everyone can keep
-/// chatting.
+/// Delay before disconnecting clients, so that load balancers can notice that the node is shutting down.
+///
+/// Clients disconnected earlier would be routed back to this node, which rejects them. Clients can keep
+/// chatting during the delay.
 const DEREGISTRATION_DELAY: Duration = Duration::from_secs(1);
-/// Divisor of the deadline: the delay is never longer than this share.
+/// The deregistration delay is capped at the drain deadline divided by this value.
 const DEREGISTRATION_SHARE: u32 = 10;
-/// Remaining time after a second signal.
+/// Maximum time that draining continues after a second shutdown signal.
 const HURRIED_DEADLINE: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Returns when the last client has gone or the time is over. `second_signal` completes when the
-/// node receives another signal to stop.
+/// Disconnects all clients gradually, and returns when none are left or the time is up.
+///
+/// `second_signal` completes when the node receives another shutdown signal. All remaining clients are then
+/// disconnected at once.
 pub(crate) async fn drain(
     shared_state: &SharedState,
     deadline: Duration,
@@ -36,29 +39,29 @@ pub(crate) async fn drain(
 ) {
     let hibernates = shared_state.expects_hibernation();
     if hibernates {
-        tracing::info!("the room hibernates");
+        tracing::info!("the room is entering hibernation");
         shared_state.worker_pool.broadcast(|| WorkerCommand::Hibernate);
     }
     shared_state.set_phase(Phase::Draining);
     shared_state.admission.close();
     let deregistration_delay = DEREGISTRATION_DELAY.min(deadline / DEREGISTRATION_SHARE);
     tokio::pin!(second_signal);
-    let mut hurried = time::timeout(deregistration_delay, &mut second_signal).await.is_ok();
+    let mut is_forced = time::timeout(deregistration_delay, &mut second_signal).await.is_ok();
 
     let time = deadline.saturating_sub(snapshot_time(deadline) + deregistration_delay);
-    let mut end = Instant::now() + if hurried { time.min(HURRIED_DEADLINE) } else { time };
+    let mut end = Instant::now() + if is_forced { time.min(HURRIED_DEADLINE) } else { time };
     let connections = shared_state.worker_pool.connections();
     let workers = u32::try_from(shared_state.worker_pool.workers().len()).unwrap_or(u32::MAX);
-    // The rate protects the nodes that take the clients.
-    let per_second = if hurried || hibernates { MAX_RATE } else { rate(connections / workers, time) };
+    // The rate limit protects the nodes that the clients reconnect to.
+    let per_second = if is_forced || hibernates { MAX_RATE } else { rate(connections / workers, time) };
     tracing::info!(connections, per_second_and_worker = per_second, "draining");
     shared_state.worker_pool.broadcast(|| WorkerCommand::Drain { per_second });
 
     while shared_state.worker_pool.connections() > 0 && Instant::now() < end {
         tokio::select! {
             () = time::sleep(POLL_INTERVAL) => {}
-            () = &mut second_signal, if !hurried => {
-                hurried = true;
+            () = &mut second_signal, if !is_forced => {
+                is_forced = true;
                 end = end.min(Instant::now() + HURRIED_DEADLINE);
                 shared_state.worker_pool.broadcast(|| WorkerCommand::Drain { per_second: MAX_RATE });
             }
@@ -73,12 +76,12 @@ pub(crate) async fn drain(
     }
 }
 
-/// The part of the deadline that is reserved for the last snapshots.
+/// Returns the part of the drain deadline that is reserved for the final snapshots.
 pub(crate) fn snapshot_time(deadline: Duration) -> Duration {
     deadline / SNAPSHOT_SHARE
 }
 
-/// Clients per second and worker so that all have gone after half of the time.
+/// Returns how many clients a worker must disconnect per second to close `connections` in half of `time`.
 fn rate(connections: u32, time: Duration) -> u32 {
     let half = (time.as_millis() / 2).max(1);
     let rate = (u128::from(connections) * 1000).div_ceil(half);

@@ -1,8 +1,11 @@
-//! The start of a node and its end: opens the log, restores the state, supervises the threads, and drains.
+//! Startup and shutdown of a chat node: opens the log, restores the state, supervises the threads, and drains
+//! the clients.
 //!
-//! `node.rs` has the whole sequence. `open.rs` opens the log, `settings.rs` and `session_config.rs` pass the
-//! configuration on, `descriptors.rs` raises the limit of open files, and `drain.rs` is the graceful
-//! shutdown.
+//! - `node.rs` runs the whole sequence.
+//! - `open.rs` opens the log.
+//! - `settings.rs` and `session_config.rs` convert the configuration for the lower layers.
+//! - `descriptors.rs` raises the limit on open files.
+//! - `drain.rs` implements graceful shutdown.
 
 mod consistent_cut;
 pub(crate) mod descriptors;

@@ -1,4 +1,4 @@
-//! A node: starts and supervises the log, workers and listeners, and stops them after the last
+//! Runs a chat node: starts and supervises the log, workers and listeners, and stops them after the final
 //! snapshot.
 
 use std::{io, sync::Arc, thread::JoinHandle, time::Duration};
@@ -58,14 +58,14 @@ use crate::{
     worker::{history_reader::HistoryReader, tails::Tails},
 };
 
-/// Time between checks whether the room has drained this member.
+/// Interval between checks of whether this node is being removed from the Raft cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Why a node could not start, or had to stop.
+/// An error that prevents a chat node from starting, or forces it to stop.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NodeError {
-    #[error("cannot open the data directory {place}: {source}")]
-    Data { place: String, source: io::Error },
+    #[error("cannot open the data directory {path}: {source}")]
+    Data { path: String, source: io::Error },
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error("cannot restore the state: {0}")]
@@ -76,7 +76,8 @@ pub(crate) enum NodeError {
     Certificate(#[from] CertificateError),
     #[error(transparent)]
     Raft(chat_raft::open::OpenError),
-    /// The store cannot hold this room's log. The text tells the administrator what to change.
+    /// The external store cannot be used for this room's log. The message tells the administrator what to
+    /// change.
     #[error("{0}")]
     Store(String),
     #[error("cannot subscribe to the log: {0}")]
@@ -88,7 +89,7 @@ pub(crate) enum NodeError {
 }
 
 impl NodeError {
-    /// Whether another configuration would solve the problem.
+    /// Returns whether the error can be fixed by changing the configuration.
     pub(crate) fn is_configuration_error(&self) -> bool {
         matches!(
             self,
@@ -119,18 +120,18 @@ pub(crate) fn system_error(what: &'static str) -> impl FnOnce(io::Error) -> Node
     move |source| NodeError::System { what, source }
 }
 
-/// Messages from other threads to the main thread.
+/// A notification from another thread to the main thread.
 enum Notice {
-    /// A worker has applied all entries that were in the log at the start.
+    /// A worker has applied all entries that were in the log at startup.
     CaughtUp,
-    /// The node is registered and its settings are in effect.
+    /// The node has registered itself in the log, and its settings are in effect.
     Initialized,
     Failed(String),
 }
 
 type Notices = mpsc::UnboundedSender<Notice>;
 
-/// Random bytes from the operating system.
+/// A source of random bytes backed by the operating system.
 struct SystemRandom;
 
 impl Random for SystemRandom {
@@ -145,7 +146,7 @@ pub(crate) fn random_number() -> u64 {
     u64::from_le_bytes(bytes)
 }
 
-/// Runs a node until it receives a signal to stop. Returns `Ok` after a drain.
+/// Runs a chat node until it is told to stop. Returns `Ok` after a graceful shutdown.
 pub(crate) fn run(config: &NodeConfig, file_watch: FileWatch) -> Result<(), NodeError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -178,7 +179,8 @@ pub(crate) fn run(config: &NodeConfig, file_watch: FileWatch) -> Result<(), Node
     Ok(())
 }
 
-/// Opens the log. While a store cannot be reached, the admin port reports what the node waits for.
+/// Opens the configured log. While waiting for a store or the Raft cluster, serves the admin port to report
+/// the reason.
 async fn open_log(
     config: &NodeConfig,
     clock: &Arc<SystemClock>,
@@ -192,19 +194,19 @@ async fn open_log(
         // The receiver exists as long as the process.
         let _ = notices.send(Notice::Failed(format!("the log has failed: {reason}")));
     });
-    let of_store = StartupAdmin::new(None);
-    let status = of_store.clone();
+    let store_admin = StartupAdmin::new(None);
+    let status = store_admin.clone();
     let on_wait = move |reason| status.set_reason(format!("waiting for the store: {reason}"));
     match &config.log {
         LogConfig::Local { shards } => open::local(config, *shards, clock, flushes, on_fatal),
         LogConfig::Valkey(log) => {
-            of_store.serve_until(admin_listeners, open::valkey(log, on_fatal, on_wait)).await
+            store_admin.serve_until(admin_listeners, open::valkey(log, on_fatal, on_wait)).await
         }
         LogConfig::Postgres(log) => {
-            of_store.serve_until(admin_listeners, open::postgres(log, on_fatal, on_wait)).await
+            store_admin.serve_until(admin_listeners, open::postgres(log, on_fatal, on_wait)).await
         }
         LogConfig::JetStream(log) => {
-            of_store.serve_until(admin_listeners, open::jetstream(log, on_fatal, on_wait)).await
+            store_admin.serve_until(admin_listeners, open::jetstream(log, on_fatal, on_wait)).await
         }
         LogConfig::Raft(log) => {
             let peer_endpoint = peer_endpoint.expect("the configuration rules require one");
@@ -235,7 +237,7 @@ struct Node {
 }
 
 impl Node {
-    /// Starts the log's threads, the workers and the snapshot writer.
+    /// Starts the workers, the snapshot writer and the other background threads for an opened log.
     fn start(
         config: &NodeConfig,
         strict_transport: StrictTransport,
@@ -330,8 +332,10 @@ impl Node {
         Ok(Self { shared_state, log, workers, snapshot_writer, identity_provider })
     }
 
-    /// Serves admin requests immediately, and clients once the node has caught up. Returns after a
-    /// requested stop and drain, or when something failed.
+    /// Serves requests until the node shuts down or fails.
+    ///
+    /// Admin requests are served immediately, and clients once the node has caught up with the log. On
+    /// shutdown, drains the clients before returning.
     async fn supervise(
         &self,
         config: &NodeConfig,
@@ -362,7 +366,7 @@ impl Node {
                 notice = notice_receiver.recv() => match notice {
                     Some(Notice::Failed(reason)) => break Err(NodeError::Failed(reason)),
                     Some(notice) => startup_progress.record(&notice),
-                    None => break Err(NodeError::Failed("all workers ended".to_owned())),
+                    None => break Err(NodeError::Failed("all workers have stopped".to_owned())),
                 },
             }
             if startup_progress.is_complete()
@@ -392,8 +396,8 @@ impl Node {
         if stop_result.is_ok() {
             let deadline = config.drain_deadline.as_duration();
             let draining = async {
-                // Both at once: nobody who waits for an acknowledgement should also have to wait
-                // for an election.
+                // Transfer leadership while draining, so that clients waiting for an acknowledgement do not
+                // also have to wait for an election.
                 tokio::join!(
                     drain::drain(&self.shared_state, deadline, stop_signals.next()),
                     prepare_shutdown(&self.shared_state)
@@ -409,8 +413,8 @@ impl Node {
         stop_result
     }
 
-    /// Stops the threads in the order of their dependencies.
-    fn close(self, time: Duration) {
+    /// Stops the workers, the snapshot writer and the log, in that order. Waits at most `timeout`.
+    fn close(self, timeout: Duration) {
         let (done, finished) = std::sync::mpsc::channel();
         let closing = std::thread::spawn(move || {
             self.shared_state.worker_pool.broadcast(|| WorkerCommand::Stop);
@@ -418,13 +422,13 @@ impl Node {
                 // A worker that panicked has already reported it.
                 let _ = worker.join();
             }
-            // The workers held the only senders, so the snapshot writer ends now.
+            // The workers held the only senders, so the snapshot writer exits now.
             let _ = self.snapshot_writer.join();
             self.log.stop();
-            // Nobody receives this after the deadline.
+            // The receiver is gone if the timeout has expired.
             let _ = done.send(());
         });
-        match finished.recv_timeout(time) {
+        match finished.recv_timeout(timeout) {
             Ok(()) => tracing::info!("stopped"),
             // Snapshots only speed up the next start, so they do not justify missing the deadline.
             Err(_) if !closing.is_finished() => {
@@ -435,7 +439,7 @@ impl Node {
     }
 }
 
-/// Conditions that must be met before clients may connect.
+/// Tracks the startup steps that must complete before clients may connect.
 struct StartupProgress {
     workers: usize,
     initialized: bool,
@@ -455,7 +459,8 @@ impl StartupProgress {
     }
 }
 
-/// Returns when the room has drained this member; never, without a cluster.
+/// Waits until this node has been drained for removal from the Raft cluster. Never returns if `cluster` is
+/// `None`.
 async fn wait_for_removal(cluster: Option<&Control>) {
     let Some(cluster) = cluster else { return std::future::pending().await };
     while !cluster.is_drained() {
@@ -463,7 +468,8 @@ async fn wait_for_removal(cluster: Option<&Control>) {
     }
 }
 
-/// Permanently transfers leadership of this node's shards to other nodes, unless they stop too.
+/// Permanently transfers leadership of this node's shards to other nodes. Does nothing if the whole room is
+/// shutting down for hibernation.
 async fn prepare_shutdown(shared_state: &SharedState) {
     if let Some(cluster) = shared_state.cluster.as_ref().filter(|_| !shared_state.expects_hibernation()) {
         cluster.prepare_shutdown().await;
@@ -491,7 +497,7 @@ impl StopSignals {
     }
 }
 
-// The operator knows these from the contract.
+// The operator takes these feature levels from the `contract` crate, so the values must match.
 const _: () = {
     assert!(FeatureLevel::SUPPORTED.0 == contract::feature_level::SUPPORTED);
     assert!(Tolerance::SINCE.0 == contract::feature_level::AGREED_TOLERANCE);
@@ -534,7 +540,7 @@ fn job_runner(
     )
 }
 
-/// Reports how a worker ended, even if it panicked.
+/// Notifies the main thread if a worker thread fails or panics.
 struct ExitGuard {
     number: u16,
     notices: Notices,

@@ -1,4 +1,4 @@
-//! Opens the log that the configuration selects.
+//! Opens the configured log: on the local disk, in an external store, or replicated by Raft.
 
 use std::{
     sync::{Arc, Mutex},
@@ -55,19 +55,19 @@ use crate::{
     },
 };
 
-/// Time between attempts to reach a store.
+/// Interval between attempts to connect to an external store.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
-/// An unreachable store is logged at the first attempt, then at every n-th.
+/// Number of failed connection attempts per logged warning. The first failure is always logged.
 const LOG_EVERY: u32 = 30;
 
-/// An open log, and the state that a node starts with.
+/// An opened log, and the recovered state from which the node starts.
 pub(crate) struct OpenLog {
     pub(crate) log: Arc<dyn Log>,
     pub(crate) member: MemberId,
     pub(crate) start: RecoveryPoint,
     pub(crate) chunks: Arc<dyn Chunks>,
     pub(crate) replicas: Arc<dyn Replicas>,
-    /// Controls this node's part in the cluster, if the nodes replicate the log themselves.
+    /// Handle for controlling this node's role in the Raft cluster. `None` if the log does not use Raft.
     pub(crate) cluster: Option<Control>,
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn local(
     on_fatal: OnFatal,
 ) -> Result<OpenLog, NodeError> {
     let disk = FileDisk::open(&config.data)
-        .map_err(|source| NodeError::Data { place: config.data.display().to_string(), source })?;
+        .map_err(|source| NodeError::Data { path: config.data.display().to_string(), source })?;
     let disk = Arc::new(MeasuredDisk::new(disk, Arc::clone(flushes)));
     let (mut log, mut recovered) = LocalLog::open(disk, &LocalOptions::new(new_identity(config, shards)))?;
     log.begin_lineages(clock.now_ms()).map_err(|error| NodeError::Failed(error.to_string()))?;
@@ -99,7 +99,7 @@ pub(crate) fn local(
     })
 }
 
-/// The identity for a new data directory.
+/// Creates the identity for a new data directory, with a random member ID.
 pub(crate) fn new_identity(config: &NodeConfig, shards: u16) -> Identity {
     Identity {
         member: MemberId(random_number()),
@@ -111,8 +111,8 @@ pub(crate) fn new_identity(config: &NodeConfig, shards: u16) -> Identity {
     }
 }
 
-/// Opens a log in a store. Waits as long as the store cannot be reached; `on_wait` is given the
-/// reason.
+/// Opens a log stored in Valkey. Retries while Valkey is unreachable, and calls `on_wait` with the reason for
+/// each failure.
 pub(crate) async fn valkey(
     config: &StoreLog,
     on_fatal: OnFatal,
@@ -158,7 +158,7 @@ fn files(config: &StoreLog) -> CredentialFiles {
     CredentialFiles { url: config.url_file.clone(), ca: config.ca_file.clone() }
 }
 
-/// Opens a log in a store of any kind.
+/// Opens a log in an external store, using `open` to connect. Retries while the store is unavailable.
 async fn open_store<S: Store + ChunkStore, O: Future<Output = Result<Opened<S>, OpenError>>>(
     open: impl Fn() -> O + Send + 'static,
     shards: u16,
@@ -207,7 +207,9 @@ async fn open_with_retry<S: Store, O: Future<Output = Result<Opened<S>, OpenErro
     }
 }
 
-/// Refuses what an interrupted restore has left, which a node would take for a room without users.
+/// Opens the store, and fails if it contains an incomplete restore of a backup.
+///
+/// A node would otherwise mistake the partial data for a room without users.
 async fn open_whole<S: Store, O: Future<Output = Result<Opened<S>, OpenError>>>(
     open: impl Fn() -> O,
 ) -> Result<Opened<S>, OpenError> {
@@ -223,8 +225,9 @@ async fn open_whole<S: Store, O: Future<Output = Result<Opened<S>, OpenError>>>(
     open().await
 }
 
-/// Opens a replicated log. Waits until this node is a member of its room and has caught up;
-/// `on_wait` is given the reason.
+/// Opens a Raft log, and waits until this node has joined the cluster and caught up.
+///
+/// While waiting, calls `on_wait` with the reason.
 pub(crate) async fn raft(
     config: &NodeConfig,
     raft: &RaftLog,
@@ -235,7 +238,7 @@ pub(crate) async fn raft(
     on_wait: chat_raft::open::OnWait,
 ) -> Result<OpenLog, NodeError> {
     let disk = FileDisk::open(&config.data)
-        .map_err(|source| NodeError::Data { place: config.data.display().to_string(), source })?;
+        .map_err(|source| NodeError::Data { path: config.data.display().to_string(), source })?;
     let disk = Arc::new(MeasuredDisk::new(disk, Arc::clone(flushes)));
     let MemoryBudget { snapshot_bytes, lag_limit_bytes, .. } = MemoryBudget::of(config);
     let options = chat_raft::open::Options {
@@ -259,7 +262,7 @@ pub(crate) async fn raft(
     let shards = raft.shards;
     open_on_own_thread(move |runtime| {
         let cluster = control.clone();
-        let of_log = Arc::clone(&on_fatal);
+        let log_on_fatal = Arc::clone(&on_fatal);
         let opened = runtime.block_on(async {
             let environment = Environment {
                 disk,
@@ -286,7 +289,7 @@ pub(crate) async fn raft(
         let chunks = Arc::new(store.node().snapshots.clone());
         let replicas =
             Arc::new(Members { node: Arc::clone(store.node()), runtime: runtime.handle().clone() });
-        let on_fatal: OnFatal = Box::new(move |reason| chat_raft::open::report_fatal(&of_log, reason));
+        let on_fatal: OnFatal = Box::new(move |reason| chat_raft::open::report_fatal(&log_on_fatal, reason));
         let log = chat_raft::open::start_log(store, extents, runtime, options, on_fatal)
             .map_err(system_error("a thread"))?;
         let start = RecoveryPoint::from_store(snapshots, shards, lineage);
@@ -295,23 +298,26 @@ pub(crate) async fn raft(
     .await
 }
 
-/// Opens a log on a new thread, with the runtime that the log's thread will use afterwards:
-/// connections stay on the runtime that created them.
+/// Runs `open` on a new thread with a new Tokio runtime.
+///
+/// The log's thread takes over that runtime afterwards, because connections are tied to the runtime that
+/// created them.
 async fn open_on_own_thread<F>(open: F) -> Result<OpenLog, NodeError>
 where
     F: FnOnce(runtime::Runtime) -> Result<OpenLog, NodeError> + Send + 'static,
 {
-    let (answer, opened) = oneshot::channel();
+    let (sender, opened) = oneshot::channel();
     std::thread::Builder::new()
         .name("open".to_owned())
         .spawn(move || {
-            // One thread, as in the simulation, which explores no other interleaving.
+            // Use a single-threaded runtime, because the simulation tests explore only single-threaded
+            // interleavings.
             let runtime = runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
                 .map_err(system_error("the runtime of the log's thread"));
             // The receiver is gone if the node received a signal to stop in the meantime.
-            let _ = answer.send(runtime.and_then(open));
+            let _ = sender.send(runtime.and_then(open));
         })
         .map_err(system_error("a thread"))?;
     opened.await.unwrap_or_else(|_| Err(NodeError::Failed("opening the log panicked".to_owned())))
@@ -326,7 +332,7 @@ fn peer_tls(certificate: Arc<Certificate>) -> Tls {
     }
 }
 
-/// A short description of the log for the "ready" log line.
+/// Returns a short description of the configured log, for the "ready" log line.
 pub(crate) fn log_summary(config: &NodeConfig) -> String {
     match &config.log {
         LogConfig::Local { .. } => config.data.display().to_string(),

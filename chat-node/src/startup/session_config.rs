@@ -1,4 +1,4 @@
-//! Derives the configuration of the session layer from that of the node.
+//! Derives the session layer's configuration from the node's configuration.
 
 use std::num::NonZeroU16;
 
@@ -48,9 +48,9 @@ pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClo
     }
 }
 
-/// The TLS policy that is announced to clients.
+/// Returns the IRCv3 Strict Transport Security (STS) policy to advertise to clients.
 pub(crate) fn strict_transport(config: &NodeConfig, addresses: &ListenerAddresses) -> StrictTransport {
-    // Only if it is asked for: clients that follow it reject a certificate that they cannot verify, for good.
+    // STS is opt-in, because clients that follow it permanently reject certificates that they cannot verify.
     let Some(ircs) = config.listeners.ircs.as_ref().filter(|ircs| ircs.sts_duration.is_some()) else {
         return StrictTransport::default();
     };

@@ -1,4 +1,4 @@
-//! Converts the configuration into the types of the lower layers.
+//! Converts the node's configuration into the types used by the state, session and Raft crates.
 
 use chat_raft::split_history::SplitOptions;
 use chat_session::{DeletionRules, SettingsRevision};
@@ -23,7 +23,9 @@ pub(crate) fn split_options(log: &RaftLog) -> SplitOptions {
     SplitOptions { is_on: log.split_history, abandon_history_of: log.abandon_history_of.clone() }
 }
 
-/// The settings that are stored in the log. Revision 0 stands for the next one.
+/// Returns the room settings to store in the log.
+///
+/// If no revision is configured, the revision is 0, which means "assign the next revision".
 pub(crate) fn settings(config: &NodeConfig) -> Settings {
     let ChatSettings { motd, channels, history, limits, deletion_grace_period: _, delete_now: _ } =
         &config.chat;
@@ -69,8 +71,8 @@ pub(crate) fn settings(config: &NodeConfig) -> Settings {
 mod tests {
     use super::*;
 
-    /// The initial settings of a state never change. If a default of the configuration does, write
-    /// its former value here.
+    /// The state machine's initial settings must never change. If a configuration default changes, set its
+    /// former value in this test.
     #[test]
     fn former_config_defaults_are_the_initial_settings() {
         let config = NodeConfig {

@@ -1,5 +1,4 @@
-//! The admin port while the node has no log yet: reports that the node is alive but not ready, and
-//! why.
+//! Serves the admin port until the log is open. Reports that the node is alive but not ready, and why.
 
 use std::{
     convert::Infallible,
@@ -24,7 +23,7 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct StartupAdmin {
     reason: Arc<Mutex<String>>,
-    /// Set if the nodes replicate the log themselves.
+    /// Handle to the Raft cluster. `None` if the log does not use Raft.
     cluster: Option<Control>,
 }
 
@@ -33,12 +32,12 @@ impl StartupAdmin {
         Self { reason: Arc::default(), cluster }
     }
 
-    /// Sets what the node waits for, as a complete message.
+    /// Sets the message that explains what the node is waiting for.
     pub(crate) fn set_reason(&self, reason: String) {
         *self.reason.lock().unwrap_or_else(PoisonError::into_inner) = reason;
     }
 
-    /// Serves requests until the log is open, or cannot be opened.
+    /// Serves admin requests until `opening` completes, and returns its output.
     pub(crate) async fn serve_until<T>(
         &self,
         admin_listeners: &AdminListeners,
@@ -60,8 +59,8 @@ impl StartupAdmin {
         }
     }
 
-    /// Serves one connection at a time: probes are short, and there is nothing else to request
-    /// here.
+    /// Serves the admin port, one connection at a time. This is enough during startup, when it only receives
+    /// short probes.
     async fn serve_admin(&self, listener: &TcpListener, routes: Routes) -> Infallible {
         let mut backoff = AcceptBackoff::new();
         loop {
@@ -105,7 +104,7 @@ impl StartupAdmin {
         }
     }
 
-    /// The status of a node that has no state yet.
+    /// Returns the status to report while the node is starting and has not loaded any state.
     fn status(&self, reason: String) -> NodeStatus {
         let member = self.cluster.as_ref().and_then(Control::member);
         NodeStatus {

@@ -1,8 +1,8 @@
-//! `chat-node rescue`: shows what would be lost if a running node continued alone, and starts the
-//! recovery on that node.
+//! The `chat-node rescue` command for unsafe recovery. It reports what would be lost if a running node
+//! continued alone, and starts the recovery on that node.
 //!
-//! The command talks to the node instead of using the data directory of a stopped one. Only a
-//! running node knows whether other nodes answer and have more data.
+//! The command talks to a running node instead of using the data directory of a stopped one. Only a running
+//! node knows whether other nodes are reachable and have more data.
 
 use std::{
     io::{self, Write},
@@ -17,16 +17,16 @@ use hyper::{Method, Request, StatusCode, client::conn::http1, header::HOST};
 use hyper_util::rt::TokioIo;
 use tokio::{net::TcpStream, runtime, time};
 
-/// Time limit for one request.
+/// Timeout for one request to the node's admin API.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UnsafeRecoveryError {
     #[error(
-        "cannot get an answer from the node at {node}: {reason}. Give the HOST:PORT of its listeners.admin"
+        "the request to the node at {node} failed: {reason}. Specify the HOST:PORT of its listeners.admin"
     )]
     Node { node: String, reason: String },
-    #[error("the node at {node} answered {status}: {reason}")]
+    #[error("the node at {node} responded with {status}: {reason}")]
     Refused { node: String, status: StatusCode, reason: String },
     #[error("the node at {node} does not replicate its log (log.raft): there is no quorum to recover")]
     NoCluster { node: String },
@@ -34,7 +34,10 @@ pub(crate) enum UnsafeRecoveryError {
     Report(#[from] io::Error),
 }
 
-/// Without a `request`, reports what would be lost and how to start the recovery.
+/// Runs the `rescue` command against the admin API at `node`, and writes the result to `report`.
+///
+/// With a `request`, starts the unsafe recovery. Without one, only reports what would be lost and how to
+/// start it.
 pub(crate) fn run(
     node: &str,
     request: Option<&UnsafeRecoveryRequest>,
@@ -51,16 +54,16 @@ pub(crate) fn run(
     ask(node, Method::POST, UNSAFE_RECOVERY, serde_json::to_vec(request).expect("it has string keys"))?;
     Ok(writeln!(
         report,
-        "accepted: the node stops within a few seconds and continues alone after its next start. Start the \
-         other nodes with empty data directories: they will join it. With splitHistory, start them with the data \
-         that they have instead: they bring their history along"
+        "accepted: the node will stop within a few seconds, and continue as the only member after its next start. \
+         Start the other nodes with empty data directories, and they will join it. With splitHistory, start them \
+         with their existing data instead, so that their history is kept"
     )?)
 }
 
 fn describe_loss(node: &str, member: &str, cluster: &Cluster) -> String {
     let Some(loss) = cluster.loss.as_deref() else {
-        return "nothing is lost, as far as this node knows: most voters of every shard answer. A node that \
-                has just started needs a few seconds to know\n"
+        return "nothing is lost, as far as this node knows: a majority of the voters of every shard is reachable. \
+                A node that has just started needs a few seconds to detect a loss\n"
             .to_owned();
     };
     let QuorumLoss { silent, better, .. } = loss;
@@ -69,21 +72,23 @@ fn describe_loss(node: &str, member: &str, cluster: &Cluster) -> String {
         format!("{} (member {id})", member.map_or("a node", |member| &member.name))
     };
     let silent: Vec<_> = silent.iter().map(name).collect();
-    let mut words = format!("These nodes do not answer: {}.\n", silent.join(", "));
+    let mut report = format!("These nodes are unreachable: {}.\n", silent.join(", "));
     if !better.is_empty() {
         let better = name(better);
-        return words
-            + &format!("{better} answers and holds more data than this one: run the command there.\n");
+        return report
+            + &format!(
+                "{better} is reachable and has more data than this node: run the command on that node.\n"
+            );
     }
     let lost = loss.describe(|ms| UnixMillis(ms).to_string());
-    words += &format!(
+    report += &format!(
         "If you can start them again, nothing is lost. Only if their disks are lost permanently, continue \
          with the data of this node:\n  chat-node rescue {node} --member {member} --gives-up {}\n\
          This loses:\n  {}\n",
         cluster.id,
         lost.replace("; ", "\n  ")
     );
-    words
+    report
 }
 
 fn node_error(node: &str, reason: &str) -> UnsafeRecoveryError {
@@ -94,16 +99,16 @@ fn ask(node: &str, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, U
     let failed = |error: &dyn std::error::Error| node_error(node, &error.to_string());
     let runtime =
         runtime::Builder::new_current_thread().enable_all().build().map_err(|error| failed(&error))?;
-    let asking = async {
+    let exchange = async {
         let stream = TcpStream::connect(node).await.map_err(|error| failed(&error))?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|error| failed(&error))?;
         tokio::spawn(connection);
         let request = Request::builder().method(method).uri(path).header(HOST, node);
         let request = request.body(Full::new(Bytes::from(body))).map_err(|error| failed(&error))?;
-        let answer = sender.send_request(request).await.map_err(|error| failed(&error))?;
-        let status = answer.status();
-        let body = answer.into_body().collect().await.map_err(|error| failed(&error))?.to_bytes();
+        let response = sender.send_request(request).await.map_err(|error| failed(&error))?;
+        let status = response.status();
+        let body = response.into_body().collect().await.map_err(|error| failed(&error))?.to_bytes();
         if status.is_success() {
             return Ok(body);
         }
@@ -111,8 +116,6 @@ fn ask(node: &str, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, U
         Err(UnsafeRecoveryError::Refused { node: node.to_owned(), status, reason })
     };
     runtime.block_on(async {
-        time::timeout(ANSWER_WITHIN, asking)
-            .await
-            .unwrap_or_else(|_| Err(node_error(node, "no answer in time")))
+        time::timeout(ANSWER_WITHIN, exchange).await.unwrap_or_else(|_| Err(node_error(node, "timed out")))
     })
 }

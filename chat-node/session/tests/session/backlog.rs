@@ -1,4 +1,5 @@
-//! When too many messages wait for a snapshot, a sender waits five seconds before it is refused.
+//! Tests backpressure: when too many messages await a snapshot, a new message is delayed for up to five
+//! seconds and then rejected.
 
 use chat_session::{ConnectionId, Framing};
 use chat_state::{
@@ -12,10 +13,11 @@ use crate::harness::room::Room;
 const SHARDS: u16 = 2;
 const FIRST: ShardId = ShardId(1);
 const SECOND: ShardId = ShardId(2);
-/// One message fills a shard's tail.
+/// Size limit of a shard's tail (the messages that no snapshot contains yet). A single message reaches it.
 const TAIL_LIMIT_BYTES: u64 = 1;
 
-/// A client in one channel of each shard, in a room that saves snapshots only on request.
+/// A client that has joined one channel in each shard. Its room saves snapshots only when the test asks for
+/// one.
 struct Sender {
     room: Room,
     connection: ConnectionId,
@@ -46,7 +48,7 @@ impl Sender {
         self.wait(0)
     }
 
-    /// Returns what the client receives in this time, without the PINGs that a waiting client gets.
+    /// Advances the time by `ms` and returns what the client received, without PINGs.
     fn wait(&mut self, ms: u64) -> String {
         self.room.advance_time(ms);
         String::from_utf8(self.room.output(self.connection)).unwrap().replace("PING :irc.test\r\n", "")
@@ -58,7 +60,7 @@ fn channel(shard: ShardId) -> String {
 }
 
 #[test]
-fn a_sender_is_refused_after_five_seconds_without_a_snapshot() {
+fn a_message_is_rejected_after_five_seconds_without_a_snapshot() {
     let mut sender = Sender::new();
     assert!(sender.send(FIRST).contains(":hello"));
     assert_eq!(sender.send(FIRST) + &sender.wait(4_900), "");

@@ -1,4 +1,5 @@
-//! Tests of the session layer in a room without sockets or disk, which `harness/` provides.
+//! Tests of the session layer. They run in an in-memory room without sockets or disk I/O, which `harness/`
+//! provides.
 
 mod backlog;
 mod harness;

@@ -1,5 +1,5 @@
-//! Clients of earlier versions: replays the transcripts of each release that cover exactly-once
-//! messages and resumes.
+//! Tests compatibility with older clients by replaying each release's transcripts for exactly-once delivery
+//! and resume.
 
 use std::{fs, path::Path};
 
@@ -7,13 +7,13 @@ use crate::harness::run_script;
 
 #[test]
 fn clients_of_every_release_send_exactly_once_and_resume() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
     for release in released::releases() {
-        for file in fs::read_dir(&folder).expect("the folder is there") {
+        for file in fs::read_dir(&directory).expect("the directory exists") {
             let name =
                 file.expect("readable").file_name().into_string().expect("transcripts have plain names");
             if name.starts_with("exactly-once") || name.starts_with("resume") {
-                let text = fs::read_to_string(folder.join(&name)).expect("transcripts are UTF-8");
+                let text = fs::read_to_string(directory.join(&name)).expect("transcripts are UTF-8");
                 release.write(&format!("transcripts/{name}"), &text);
             }
         }

@@ -7,13 +7,13 @@ use crate::harness::run_script;
 
 #[test]
 fn every_transcript_passes() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
-    let mut files: Vec<_> = fs::read_dir(&folder)
-        .expect("the folder is there")
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
+    let mut files: Vec<_> = fs::read_dir(&directory)
+        .expect("the directory exists")
         .map(|file| file.expect("readable").path())
         .collect();
     files.sort();
-    assert!(!files.is_empty(), "no transcript in {}", folder.display());
+    assert!(!files.is_empty(), "no transcript in {}", directory.display());
     let mut failures = Vec::new();
     for file in files {
         let name = file.file_name().expect("a file has a name").to_string_lossy().into_owned();

@@ -1,4 +1,5 @@
-//! The disk of the node, with real snapshots and segments of a few messages each.
+//! An in-memory disk for the test node. It stores real snapshots, and history segments of a few messages
+//! each.
 
 use std::{sync::Arc, time::Duration};
 
@@ -33,7 +34,7 @@ impl Disk {
         Self { snapshots, segments, writer }
     }
 
-    /// Saves a snapshot of a shard, after which its messages leave the worker's memory.
+    /// Saves a snapshot of `shard`, which lets the worker drop the shard's messages from memory.
     pub(crate) fn save(&mut self, worker: &mut Worker, shard: ShardId) {
         let pending = PendingSnapshot::of(worker.directory(), worker.channels(), shard);
         if let Some(new) = pending.and_then(|pending| self.writer.prepare(&pending).expect("the disk works"))
@@ -47,11 +48,11 @@ impl Disk {
         }
     }
 
-    /// Returns whether there was anything to read.
+    /// Runs the worker's pending history reads. Returns whether there were any.
     pub(crate) fn read_history(&self, worker: &mut Worker, now: Now) -> bool {
         let jobs = worker.take_history_jobs();
         let has_any = !jobs.is_empty();
-        // The newest first: jobs may end in any order.
+        // Run the jobs in reverse, because they may finish in any order.
         for job in jobs.into_iter().rev() {
             worker
                 .history_read(job.run(|query| Ok(self.segments.answer(query).expect("the disk works"))), now);
@@ -59,7 +60,7 @@ impl Disk {
         has_any
     }
 
-    /// Returns whether there was a search.
+    /// Runs the worker's pending searches. Returns whether there were any.
     pub(crate) fn search(&self, worker: &mut Worker, now: Now) -> bool {
         let jobs = worker.take_search_jobs();
         let has_any = !jobs.is_empty();
@@ -77,7 +78,7 @@ impl Disk {
         has_any
     }
 
-    /// The states in the newest snapshots.
+    /// Restores the directory shard and the channel shards from their latest snapshots.
     pub(crate) fn states(&self) -> (Directory, Vec<ChannelShard>) {
         let load = |shard| self.snapshots.load(shard).expect("the disk works").expect("a snapshot").snapshot;
         let restore = |shard| {

@@ -1,4 +1,4 @@
-//! Runs transcripts against the session layer: a [`room`] without sockets or disk.
+//! Runs transcripts against the session layer in an in-memory [`room`].
 
 pub(crate) mod random;
 pub(crate) mod room;
@@ -6,7 +6,7 @@ mod server;
 
 use self::server::InProcess;
 
-/// Runs a transcript against a room with so many channel shards: one or four.
+/// Runs a transcript against a room with `shards` channel shards, which must be 1 or 4.
 pub(crate) fn run_script(text: &str, shards: u16) -> Result<(), String> {
     match shards {
         1 => chat_transcripts::run::<InProcess<1>>(text),

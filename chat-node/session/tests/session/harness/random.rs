@@ -1,8 +1,8 @@
-//! Random numbers that are the same in every run, and with every version of every dependency.
+//! A random number generator whose output depends only on its seed, not on the version of any dependency.
 
 use chat_session::Random;
 
-/// SplitMix64.
+/// A SplitMix64 random number generator. The field is its state, initially the seed.
 pub(crate) struct Seeded(pub(crate) u64);
 
 impl Seeded {

@@ -1,4 +1,4 @@
-//! A room of one node with one worker: the session layer over logs that are queues in memory.
+//! A test room with one node and one worker. It runs the session layer on in-memory logs.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -27,7 +27,7 @@ use super::random::Seeded;
 #[path = "disk.rs"]
 mod disk;
 
-/// Start time of every room: 2026-01-01, noon.
+/// Start time of every room, in Unix milliseconds: 2026-01-01 12:00 UTC.
 const START_MS: u64 = 1_767_268_800_000;
 
 const SNAPSHOT_EVERY_LINES: u64 = 11;
@@ -43,23 +43,23 @@ pub(crate) struct Room {
     nonce: u64,
     disk: Disk,
     lines: u64,
-    /// The state that the node started from, and the entries since then.
+    /// The state that the node started from. `entries` holds everything committed since then.
     started_from: (Directory, Vec<ChannelShard>),
     entries: Vec<(ShardId, Arc<Entry>)>,
     pub(crate) now: Now,
-    /// How far the clock that dates the directory's entries is ahead of the others.
+    /// Clock skew of the directory shard: milliseconds added to the timestamps of its entries.
     pub(crate) directory_ahead_ms: u64,
-    /// Whether every entry is committed twice, as after an append whose result was unknown.
+    /// Whether every entry is committed twice, as happens when an append with an unknown result is retried.
     pub(crate) repeats_entries: bool,
     logs: BTreeMap<ShardId, Log>,
     /// Shards whose logs are paused.
     paused_logs: BTreeSet<ShardId>,
     pauses_searches: bool,
-    /// Whether the room saves no snapshots by itself, like a node with a slow disk.
+    /// Whether automatic snapshots are disabled, to simulate a slow disk.
     pub(crate) pauses_snapshots: bool,
     /// Connections that the worker closed and that the script has not checked yet.
     pub(crate) closed: BTreeMap<ConnectionId, CloseReason>,
-    /// Connections whose clients have left, and lines behind.
+    /// Connections that the client has closed, but whose received commands the worker is still running.
     left: BTreeSet<ConnectionId>,
 }
 
@@ -156,7 +156,7 @@ impl Room {
         }
     }
 
-    /// Restarts the node from snapshots of its present state.
+    /// Saves snapshots of all shards and restarts the node from them.
     pub(crate) fn restart(&mut self) {
         for shard in self.logs.keys() {
             self.disk.save(&mut self.worker, *shard);
@@ -166,7 +166,8 @@ impl Room {
         self.replace_node();
     }
 
-    /// The node dies. Another member, which has applied the same entries, takes over and declares it dead.
+    /// Simulates a node failure. Another member with the same entries takes over and declares the old node
+    /// dead.
     pub(crate) fn fail_over(&mut self) {
         self.member = MemberId(self.member.0 + 1);
         self.replace_node();
@@ -180,7 +181,8 @@ impl Room {
         self.start();
     }
 
-    /// Replaces the worker with that of a new process, which has replayed the log but is not registered yet.
+    /// Replaces the worker with a new one that has replayed the log, as after a restart. The node is not
+    /// registered yet.
     pub(crate) fn replay_log(&mut self) {
         self.nonce += 1;
         let (directory, channels) = self.started_from.clone();
@@ -218,7 +220,7 @@ impl Room {
     }
 
     pub(crate) fn send(&mut self, id: ConnectionId, line: &[u8]) {
-        // So that most messages are read from segments, and some from memory.
+        // Save snapshots regularly, so that most messages are read from segments and some from memory.
         self.lines += 1;
         if self.lines.is_multiple_of(SNAPSHOT_EVERY_LINES) && !self.pauses_snapshots {
             for shard in self.logs.keys().skip(1) {
@@ -263,7 +265,8 @@ impl Room {
         bytes
     }
 
-    /// Advances the time in the steps that the I/O layer uses. Background jobs run every second.
+    /// Advances the time by `ms`, in the same tick size as the real I/O layer. Background jobs run once per
+    /// second.
     pub(crate) fn advance_time(&mut self, ms: u64) {
         let until = self.now.monotonic_ms + ms;
         while self.now.monotonic_ms < until {
@@ -279,6 +282,8 @@ impl Room {
         }
     }
 
+    /// Pauses (`on`) or resumes the log of the directory shard if `directory` is set, or else those of all
+    /// channel shards.
     pub(crate) fn pause_logs(&mut self, directory: bool, on: bool) {
         for shard in self.logs.keys().filter(|shard| shard.is_directory() == directory) {
             if on {
@@ -295,7 +300,7 @@ impl Room {
         self.run_until_idle();
     }
 
-    /// Refuses the requests that wait in paused logs.
+    /// Rejects all requests that are queued in paused logs.
     pub(crate) fn refuse(&mut self, reason: &str) {
         for shard in self.paused_logs.clone() {
             let log = self.logs.get_mut(&shard).expect("only shards of the room are held");
@@ -307,7 +312,7 @@ impl Room {
         self.run_until_idle();
     }
 
-    /// Reports the requests that wait in paused logs as in doubt.
+    /// Tells the worker that the outcome of every request queued in a paused log is unknown.
     pub(crate) fn doubt(&mut self) {
         for request in self.paused_logs.iter().flat_map(|shard| &self.logs[shard].waiting) {
             self.worker.in_doubt(request.origin, &request.command, self.now);
@@ -315,7 +320,7 @@ impl Room {
         self.run_until_idle();
     }
 
-    /// Simulates a restart of the store: further entries are numbered under this lineage.
+    /// Simulates a restart of the store by starting a new lineage (log history) in every shard.
     pub(crate) fn begin_lineage(&mut self, lineage: Lineage) {
         for (shard, log) in &mut self.logs {
             log.last = Index(log.last.0 + 1);
@@ -327,7 +332,8 @@ impl Room {
         self.run_until_idle();
     }
 
-    /// An account of the administrators, as the node reads it from a file.
+    /// Creates or updates a managed account, as if the node had read it from the accounts file. A `password`
+    /// of `None` removes the account from that file.
     pub(crate) fn manage_account(&mut self, account: &str, password: Option<&str>) {
         let credentials = password.map(|password| Credentials {
             password: Some(password_keys(password, [7; 16], 1)),
@@ -347,7 +353,8 @@ impl Room {
         }
     }
 
-    /// Runs until there are no more requests. All requests that wait for a shard become one entry.
+    /// Runs jobs and commits requests until none are left. All requests queued for a shard are committed as
+    /// one entry.
     fn run_until_idle(&mut self) {
         loop {
             while self.worker.replay_missed(self.now, || false) {}
@@ -355,7 +362,7 @@ impl Room {
                 || (!self.pauses_searches && self.disk.search(&mut self.worker, self.now))
             {}
             for job in self.worker.take_token_jobs() {
-                let person = person_of(job.token());
+                let person = verify_token(job.token());
                 self.worker.token_verified(job.finish(person), self.now);
             }
             for job in self.worker.take_password_jobs() {
@@ -400,8 +407,9 @@ impl Room {
     }
 }
 
-/// The identity provider of transcripts knows everybody whose token is `<number>/<account>/<anything>`.
-fn person_of(token: &str) -> Result<Person, String> {
+/// Verifies a token like a fake identity provider, which accepts any token of the form
+/// `<number>/<account>/<anything>`.
+fn verify_token(token: &str) -> Result<Person, String> {
     let (number, account) = token.split_once('/').ok_or("The token has expired")?;
     let account = account.split('/').next().filter(|name| !name.is_empty()).ok_or("The token has expired")?;
     let number = number.parse().map_err(|_| "The token has expired")?;

@@ -1,4 +1,4 @@
-//! A server for transcripts: the session layer in a [`Room`].
+//! Implements the transcript runner's `Server` trait for an in-memory [`Room`].
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ struct Options {
     server_operators: Vec<String>,
     channel_operators: BTreeMap<String, Vec<String>>,
     channel_modes: BTreeMap<String, DeclaredModes>,
-    /// Other nodes may be ahead of this one.
+    /// Whether the log is treated as shared, so that other nodes may be ahead of this one.
     shared_log: bool,
     /// The maximum feature level to which the node raises the room.
     level: FeatureLevel,
@@ -234,7 +234,7 @@ fn id(client: usize) -> ConnectionId {
     ConnectionId(client.try_into().expect("it was an id before"))
 }
 
-/// The payloads of unmasked text frames.
+/// Parses unmasked WebSocket text frames and returns their payloads.
 fn frames(mut bytes: &[u8]) -> Vec<String> {
     let mut texts = Vec::new();
     while let [opcode, short, rest @ ..] = bytes {

@@ -1,4 +1,4 @@
-//! Chooses steps by a seed. It looks at the model only to make steps likely that have an effect.
+//! Generates random steps from a seed. The generator reads the model only to favor steps that have an effect.
 
 use super::{
     model::Model,
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::harness::random::Seeded;
 
-/// The names that people register. The other nicks stay free for guests.
+/// The nicks that clients register as accounts. The remaining nicks stay available to guests.
 const REGISTERED: &[Name] = NICKS.split_at(4).0;
 const MAX_DEVICES: usize = 8;
 
@@ -17,7 +17,7 @@ pub(crate) struct Choice {
     random: Seeded,
     devices: usize,
     keys: usize,
-    /// Rules meet each other only where much happens, so most steps concern one channel.
+    /// The channel that most steps use. Concentrating on one channel makes it likely that rules interact.
     busy_channel: Name,
     focus: Focus,
 }
@@ -25,9 +25,9 @@ pub(crate) struct Choice {
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Focus {
     Everything,
-    /// The same, while [`REGULAR`] comes and goes.
-    ManyVisits,
-    /// People try one channel again and again while it is moderated, and write little.
+    /// Like `Everything`, but the account [`REGULAR`] also connects and quits repeatedly.
+    ManyPresences,
+    /// Mostly repeated attempts to join one channel while moderators change it, with few messages.
     Entering,
 }
 
@@ -37,11 +37,11 @@ impl Choice {
         Self { random: Seeded(seed), devices: 0, keys: 0, busy_channel, focus }
     }
 
-    /// A few steps that belong together.
+    /// Generates a scene: a short sequence of related steps.
     pub(crate) fn scene(&mut self, model: &Model) -> Vec<Step> {
-        // Only its own scenes change the regular's account.
+        // Leave out the `REGULAR` account, which only its dedicated steps may change.
         let is_regular =
-            |device: &Device| model.account_name(model.visit_of(*device).person) == Some(REGULAR);
+            |device: &Device| model.account_name(model.presence_of(*device).user) == Some(REGULAR);
         let mut connected = model.devices(|session| session.is_connected);
         connected.retain(|device| !is_regular(device));
         let lost = model.devices(|session| !session.is_connected);
@@ -73,7 +73,7 @@ impl Choice {
             142..160 => Action::Quit,
             160..165 => Action::LoseConnection,
             165..173 => Action::Nick(self.nick()),
-            173..179 if REGISTERED.contains(&model.visit_of(device).nick) => Action::Register,
+            173..179 if REGISTERED.contains(&model.presence_of(device).nick) => Action::Register,
             173..184 => self.pick(&[Action::Identify(account), Action::Authenticate(account)]),
             184..188 => {
                 self.pick(&[Action::ChangePassword, Action::ChangePassword, Action::RemoveCertificate])
@@ -87,8 +87,9 @@ impl Choice {
         vec![Step::By(device, action)]
     }
 
-    /// [`REGULAR`] comes, writes and leaves. The first visit registers the account.
-    pub(crate) fn regular_visit(&mut self, model: &Model) -> Vec<Step> {
+    /// Generates steps in which [`REGULAR`] connects, sends messages and quits. The first call also registers
+    /// the account.
+    pub(crate) fn regular_user_steps(&mut self, model: &Model) -> Vec<Step> {
         let device = self.device();
         let account = model.account_named(REGULAR).map(|_| REGULAR);
         let channel = self.channel();
@@ -103,8 +104,10 @@ impl Choice {
         [connect].into_iter().chain(actions.map(|action| Step::By(device, action))).collect()
     }
 
-    /// Every account comes once more, so that what was kept for absent ones is read too. Then [`REGULAR`] erases
-    /// what it wrote.
+    /// Generates the two final step sequences of a run.
+    ///
+    /// In the first, every account connects once more, so that messages stored for offline accounts are
+    /// checked too. In the second, [`REGULAR`] deletes its account and erases its messages.
     pub(crate) fn finale(&mut self, model: &Model) -> [Vec<Step>; 2] {
         let lost = model.devices(|session| !session.is_connected);
         let (mut arrivals, mut erasure): (Vec<_>, _) =
@@ -133,16 +136,16 @@ impl Choice {
         [Step::Connect { device, nick, account }].into_iter().chain(actions).collect()
     }
 
-    /// The client leaves, in one way or another, and tries to join again.
+    /// Generates steps in which the client usually parts or reconnects, and then tries to join again.
     fn return_to_channel(&mut self, model: &Model, device: Device) -> Vec<Step> {
-        let visit = model.visit_of(device);
-        let (next, account) = (self.device(), model.account_name(visit.person));
+        let presence = model.presence_of(device);
+        let (next, account) = (self.device(), model.account_name(presence.user));
         let mut steps = match self.below(4) {
             0 => vec![Step::By(device, Action::Part(self.busy_channel))],
             1 => Vec::new(),
             _ => vec![
                 Step::By(device, Action::Quit),
-                Step::Connect { device: next, nick: visit.nick, account },
+                Step::Connect { device: next, nick: presence.nick, account },
             ],
         };
         let join = self.join(model);
@@ -150,11 +153,12 @@ impl Choice {
         steps
     }
 
-    /// A moderator invites, bans and kicks one person, who comes and goes meanwhile.
+    /// Generates steps in which a moderator invites, bans and kicks one user, while that user keeps joining
+    /// and reconnecting.
     fn dispute(&mut self, model: &Model, connected: &[Device], mut device: Device) -> Vec<Step> {
-        let (name, visit) = (self.busy_channel, model.visit_of(device));
-        let (moderator, nick) = (moderator(model, name, connected), visit.nick);
-        let account = model.account_name(visit.person);
+        let (name, presence) = (self.busy_channel, model.presence_of(device));
+        let (moderator, nick) = (moderator(model, name, connected), presence.nick);
+        let account = model.account_name(presence.user);
         let mask = self.pick(&[Mask::Nick(nick), account.map_or(Mask::Nick(nick), Mask::Account)]);
         let moderate = |moderation| Step::By(moderator, Action::Moderate(name, moderation));
         let mut steps = vec![moderate(Moderation::InviteOnly(true))];
@@ -179,7 +183,8 @@ impl Choice {
         steps
     }
 
-    /// An account gets a right and is deleted. Somebody else registers its name, and tries to join.
+    /// Generates steps in which an account is granted a permission and then deleted. Another client then
+    /// registers the same name and tries to join.
     fn succession(&mut self, model: &Model, connected: &[Device]) -> Vec<Step> {
         let (name, nick) = (self.busy_channel, self.pick(REGISTERED));
         let moderator = moderator(model, name, connected);
@@ -192,7 +197,7 @@ impl Choice {
         ]);
         let mut steps = rules.map(|rule| Step::By(moderator, Action::Moderate(name, rule))).to_vec();
         steps.push(Step::DropAccount(nick));
-        let owners = model.devices(|session| Some(session.visit) == model.holder_of(nick));
+        let owners = model.devices(|session| Some(session.presence) == model.holder_of(nick));
         steps.extend(owners.into_iter().map(|owner| Step::By(owner, Action::Quit)));
         let device = self.device();
         steps.push(Step::Connect { device, nick, account: None });
@@ -200,21 +205,21 @@ impl Choice {
         steps
     }
 
-    /// One message or several, with answers if they are direct.
+    /// Generates one to three messages. In a direct conversation, some may be replies.
     fn talk(&mut self, model: &Model, device: Device) -> Vec<Step> {
         let targets =
             [self.channel(), self.channel(), self.present(model), self.present(model), self.pick(&NICKS)];
         let target = self.pick(&targets);
         let mut lines = vec![Step::By(device, Action::Say(target))];
         if !is_channel(target) {
-            let others = model.devices(|session| Some(session.visit) == model.holder_of(target));
-            let answer = Action::Say(model.visit_of(device).nick);
+            let others = model.devices(|session| Some(session.presence) == model.holder_of(target));
+            let answer = Action::Say(model.presence_of(device).nick);
             lines.extend(others.first().map(|other| Step::By(*other, answer)));
         }
         (0..=self.below(3)).map(|_| self.pick(&lines)).collect()
     }
 
-    /// Mostly of a message that the client can read.
+    /// Generates a `REDACT` step, usually for a message that the client can read.
     fn redaction(&mut self, model: &Model, connected: &[Device]) -> Vec<Step> {
         let target = self.channel();
         let (other, target) =
@@ -229,19 +234,20 @@ impl Choice {
         vec![Step::By(device, Action::Redact(target, later))]
     }
 
-    /// Somebody changes a preference, and another person writes or invites.
+    /// Generates steps in which one user changes a privacy preference, and another then messages or invites
+    /// that user.
     fn wish_for_peace(&mut self, model: &Model, device: Device, connected: &[Device]) -> Vec<Step> {
         let other = self.pick(connected);
-        let (nick, visit) = (model.visit_of(device).nick, model.visit_of(other));
+        let (nick, presence) = (model.presence_of(device).nick, model.presence_of(other));
         let mask = self.pick(&[
-            Mask::Nick(visit.nick),
-            Mask::Account(model.account_name(visit.person).unwrap_or(visit.nick)),
+            Mask::Nick(presence.nick),
+            Mask::Account(model.account_name(presence.user).unwrap_or(presence.nick)),
         ]);
         let closing = (Preference::AccountsOnly, self.chance(70));
         let changes = [
             closing,
             closing,
-            (Preference::Accept(visit.nick), self.chance(70)),
+            (Preference::Accept(presence.nick), self.chance(70)),
             (Preference::Silence(mask), self.chance(40)),
         ];
         let (preference, is_set) = self.pick(&changes);
@@ -262,10 +268,10 @@ impl Choice {
         let device = if self.chance(85) { moderator(model, name, connected) } else { self.pick(connected) };
         let (mut account, mut nick, is_set) = (self.account(model), self.present(model), self.chance(65));
         let invited: Vec<_> =
-            model.visits.values().filter(|visit| channel.is_invited(visit.person)).collect();
+            model.presences.values().filter(|presence| channel.is_invited(presence.user)).collect();
         if !invited.is_empty() && self.chance(30) {
-            let visit = self.pick(&invited);
-            (account, nick) = (model.account_name(visit.person).unwrap_or(account), visit.nick);
+            let presence = self.pick(&invited);
+            (account, nick) = (model.account_name(presence.user).unwrap_or(account), presence.nick);
         }
         let bans: Vec<Mask> = channel.bans.keys().copied().collect();
         let moderation = match self.below(40) {
@@ -309,7 +315,7 @@ impl Choice {
     }
 
     fn present(&mut self, model: &Model) -> Name {
-        self.pick_name(model.visits.values().map(|visit| visit.nick))
+        self.pick_name(model.presences.values().map(|presence| presence.nick))
     }
 
     fn account(&mut self, model: &Model) -> Name {
@@ -334,12 +340,12 @@ impl Choice {
     }
 }
 
-/// The client with the highest rank in a channel.
+/// Returns the connected client with the highest rank in the channel `name`.
 fn moderator(model: &Model, name: Name, connected: &[Device]) -> Device {
     let rank = |device: &&Device| {
         let channel = model.channels.get(name)?;
-        let member = channel.members.get(&model.sessions[*device].visit)?;
-        Some((*member, channel.access.get(&model.visit_of(**device).person)))
+        let member = channel.members.get(&model.sessions[*device].presence)?;
+        Some((*member, channel.access.get(&model.presence_of(**device).user)))
     };
     *connected.iter().max_by_key(rank).expect("somebody is connected")
 }

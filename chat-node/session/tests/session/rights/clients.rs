@@ -1,4 +1,4 @@
-//! Takes steps in the real room, through the lines that IRC clients send.
+//! Executes steps against the real session layer by sending IRC commands.
 
 use std::collections::BTreeMap;
 
@@ -18,22 +18,22 @@ use super::{
 };
 use crate::harness::room::Room;
 
-/// Longer than all steps of a run together, so that only [`Step::ResumeWindowPasses`] ends it.
+/// The resume window. It is longer than a whole run, so only [`Step::ResumeWindowPasses`] lets it expire.
 const RESUME_WINDOW_MS: u64 = 60 * 60 * 1000;
 const YEAR_S: u64 = 365 * 24 * 60 * 60;
-/// Background jobs end the visits of clients that were signed out, erase messages, and end registrations in one
-/// shard a second.
+/// Time to wait for background jobs after a step that triggers them. The jobs remove signed-out users, erase
+/// messages, and drop channel registrations at a rate of one shard per second.
 const BACKGROUND_JOBS_MS: u64 = 6000;
 const LEVEL_BEFORE_RULES: FeatureLevel = FeatureLevel(4);
 
 const CAPABILITIES: &str =
     "sasl batch message-tags server-time echo-message standard-replies draft/chathistory chatroom.dev/resume";
-/// A room offers these only after its upgrade.
+/// Capabilities that the room offers only after its feature level was raised.
 const LATER_CAPABILITIES: &str =
     "chatroom.dev/channels draft/multiline draft/message-redaction draft/event-playback soju.im/search";
 const SERVER_OPERATOR: Name = "root";
-/// A connection that ends within its step.
-const VISITOR: Device = Device(0);
+/// The device of the server operator, whose connection lasts for a single step.
+const OPERATOR_DEVICE: Device = Device(0);
 
 pub(crate) struct Clients {
     pub(crate) room: Room,
@@ -41,7 +41,7 @@ pub(crate) struct Clients {
     passwords: BTreeMap<Name, String>,
     passwords_made: usize,
     msgids: BTreeMap<MessageNumber, String>,
-    /// The lines of all steps, for the report of a failure.
+    /// The lines sent in all steps so far, for the failure report.
     pub(crate) sent: Vec<String>,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct Clients {
 pub(crate) struct Client {
     pub(crate) connection: Option<ConnectionId>,
     token: String,
-    /// What it has received since the last check.
+    /// The lines that the client has received since the last check.
     pub(crate) inbox: Vec<Received>,
 }
 
@@ -60,9 +60,10 @@ impl Received {
         Line::parse(self.0.as_bytes()).expect("the server writes valid lines")
     }
 
-    /// The other parameters, if the line has this verb and these first ones.
+    /// Returns the remaining parameters if the line's command is `verb` and its parameters start with
+    /// `first`.
     pub(crate) fn after(&self, verb: &str, first: &[&str]) -> Option<Vec<&str>> {
-        // Most lines are told apart without parsing them.
+        // The substring check avoids parsing most lines.
         let line = self.0.contains(verb).then(|| self.line()).filter(|line| line.is(verb))?;
         let (head, rest) = line.params.as_slice().split_at_checked(first.len())?;
         (head == first).then(|| rest.to_vec())
@@ -82,7 +83,7 @@ pub(crate) fn quote(lines: &[Received]) -> String {
     lines.iter().map(|line| format!("\n    {}", line.0)).collect()
 }
 
-/// What the lines of a step need besides the step.
+/// Values from the model that are needed to turn a step into IRC commands.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Context {
     pub(crate) nick: Name,
@@ -161,7 +162,8 @@ impl Clients {
             Action::LoseConnection => self.disconnect(device),
             Action::Nick(nick) => self.send(device, &format!("NICK {nick}")),
             Action::Register => {
-                // A refused attempt must leave the password of an existing account as it is.
+                // A rejected attempt must not replace the password that the test remembers for an existing
+                // account.
                 let password =
                     if nick == account { self.passwords[nick].clone() } else { self.new_password(nick) };
                 self.send(device, &format!("NS REGISTER {password}"));
@@ -229,7 +231,8 @@ impl Clients {
 
     fn open(&mut self, device: Device) {
         let connection = self.room.connect_as(ClientInfo {
-            // An address of its own: no limit on addresses applies, and no rank returns with it.
+            // Each device has its own address, so that no per-address limit applies and no rank is restored
+            // by address.
             host: format!("device{}.example", device.0),
             secure: true,
             framing: Framing::Tcp,
@@ -258,7 +261,7 @@ impl Clients {
         self.send(device, &format!("AUTHENTICATE {plain}"));
     }
 
-    /// Names no msgid, so that the room replays all that it has.
+    /// Resumes the device's session without a msgid, so that the room replays all events that it still has.
     pub(crate) fn resume(&mut self, device: Device) {
         self.open(device);
         self.send(device, &format!("RESUME {} *", self.all[&device].token));
@@ -275,11 +278,11 @@ impl Clients {
     }
 
     fn as_server_operator(&mut self, line: &str) {
-        self.connect(VISITOR, SERVER_OPERATOR, Some(SERVER_OPERATOR));
+        self.connect(OPERATOR_DEVICE, SERVER_OPERATOR, Some(SERVER_OPERATOR));
         for line in [&format!("OPER {SERVER_OPERATOR}"), line, "QUIT"] {
-            self.send(VISITOR, line);
+            self.send(OPERATOR_DEVICE, line);
         }
-        self.all.remove(&VISITOR);
+        self.all.remove(&OPERATOR_DEVICE);
     }
 
     fn manage(&mut self, account: Name) {
@@ -302,14 +305,14 @@ impl Clients {
         how(&mut self.room);
     }
 
-    /// The answer goes to the inbox.
+    /// Sends `line`, records it for the failure report, and adds the reply to the client's inbox.
     fn send(&mut self, device: Device, line: &str) {
         self.sent.push(format!("{}> {line}", device.0));
         let answer = self.ask(device, line);
         self.client(device).inbox.extend(answer);
     }
 
-    /// Returns the answer; nothing if the connection is closed.
+    /// Sends `line` and returns the reply, which is empty if the connection is closed.
     pub(crate) fn ask(&mut self, device: Device, line: &str) -> Vec<Received> {
         self.receive(device);
         if let Some(connection) = self.client(device).connection {

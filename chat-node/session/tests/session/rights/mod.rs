@@ -1,12 +1,13 @@
-//! Compares the session layer and the state machines with a model of `docs/rights.md`, over random steps.
+//! Model-based test of permissions. It runs random steps against the session layer and the state machines,
+//! and compares the results with a model of `docs/rights.md`.
 //!
 //! - `model/`: the rules.
-//! - `steps.rs`, `choice.rs`: what can happen, and what a seed chooses.
-//! - `clients.rs`: the steps as IRC lines.
-//! - `run.rs`, `reading.rs`: the comparison after each step.
-//! - `report.rs`: the fewest steps that show a failure.
+//! - `steps.rs`, `generator.rs`: the possible steps, and their generation from a seed.
+//! - `clients.rs`: sends the steps as IRC commands.
+//! - `run.rs`, `history_checks.rs`: the comparison after each step.
+//! - `report.rs`: shrinks a failing run and describes it.
 //!
-//! `RIGHTS_SEEDS=500` runs more seeds, and `RIGHTS_SEEDS=17..18` one.
+//! `RIGHTS_SEEDS=500` runs 500 seeds, and `RIGHTS_SEEDS=17..18` runs only seed 17.
 
 mod choice;
 mod clients;
@@ -28,20 +29,20 @@ use self::{
     steps::Step,
 };
 
-const SEEDS: &str = "RIGHTS_SEEDS";
+const SEEDS_ENV_VAR: &str = "RIGHTS_SEEDS";
 const EVERYDAY_SEEDS: u64 = 44;
 const SCENES: usize = 400;
 const SCENES_BEFORE_UPGRADE: usize = 80;
 
 #[test]
-fn everybody_enters_and_reads_what_the_rules_allow() {
+fn joins_and_reads_match_the_permission_model() {
     let mut failures = BTreeMap::<&str, (Vec<u64>, String)>::new();
-    let (mut decisive, mut most_visits) = (BTreeSet::new(), 0);
+    let (mut decisive, mut most_presences) = (BTreeSet::new(), 0);
     for seed in seeds() {
         let setup =
             Setup { shards: if seed.is_multiple_of(2) { 1 } else { 4 }, awaits_upgrade: seed % 5 == 3 };
         let mut run = Run::new(setup);
-        let result = play(&mut run, seed, &mut most_visits);
+        let result = play(&mut run, seed, &mut most_presences);
         decisive.append(&mut run.decisive);
         if let Err(violation) = result {
             let failure = failures.entry(violation.rule);
@@ -50,7 +51,7 @@ fn everybody_enters_and_reads_what_the_rules_allow() {
     }
     let reports = failures.iter().map(|(rule, (seeds, first))| {
         format!(
-            "\n\n\"{rule}\" fails with the seeds {seeds:?}. {SEEDS}={}..{}: {first}",
+            "\n\n\"{rule}\" fails with the seeds {seeds:?}. {SEEDS_ENV_VAR}={}..{}: {first}",
             seeds[0],
             seeds[0] + 1
         )
@@ -66,22 +67,23 @@ fn everybody_enters_and_reads_what_the_rules_allow() {
         for reply in ["477", "486", "531", "REDACT", "REDACT_FORBIDDEN", "UNKNOWN_MSGID", "INVALID_TARGET"] {
             assert!(decisive.contains(reply), "the runs prove nothing about {reply}: nobody got it");
         }
-        assert!(most_visits >= 200, "no account came more than {most_visits} times");
+        assert!(most_presences >= 200, "no account connected more than {most_presences} times");
     }
 }
 
 fn seeds() -> Range<u64> {
-    let Ok(text) = std::env::var(SEEDS) else { return 0..EVERYDAY_SEEDS };
-    let number = |part: &str| part.parse().unwrap_or_else(|_| panic!("{SEEDS}={text} is no number or range"));
+    let Ok(text) = std::env::var(SEEDS_ENV_VAR) else { return 0..EVERYDAY_SEEDS };
+    let number =
+        |part: &str| part.parse().unwrap_or_else(|_| panic!("{SEEDS_ENV_VAR}={text} is no number or range"));
     let (first, end) = text.split_once("..").unwrap_or(("0", &text));
     number(first)..number(end)
 }
 
-fn play(run: &mut Run, seed: u64, most_visits: &mut usize) -> Result<(), Violation> {
+fn play(run: &mut Run, seed: u64, most_presences: &mut usize) -> Result<(), Violation> {
     let take =
         |run: &mut Run, steps: Vec<Step>| steps.into_iter().try_for_each(|step| run.take_and_read(step));
     let focus = match seed % 24 {
-        0 | 3 => Focus::ManyVisits,
+        0 | 3 => Focus::ManyPresences,
         1..12 => Focus::Everything,
         _ => Focus::Entering,
     };
@@ -90,12 +92,13 @@ fn play(run: &mut Run, seed: u64, most_visits: &mut usize) -> Result<(), Violati
         if scene == SCENES_BEFORE_UPGRADE {
             run.take_and_read(Step::Upgrade)?;
         }
-        if focus == Focus::ManyVisits && scene % 5 < 3 {
-            take(run, choice.regular_visit(&run.model))?;
+        if focus == Focus::ManyPresences && scene % 5 < 3 {
+            take(run, choice.regular_user_steps(&run.model))?;
         }
         take(run, choice.scene(&run.model))?;
     }
-    *most_visits = run.model.accounts.values().map(|account| account.visits).fold(*most_visits, usize::max);
+    *most_presences =
+        run.model.accounts.values().map(|account| account.presences).fold(*most_presences, usize::max);
     for steps in choice.finale(&run.model) {
         take(run, steps)?;
         run.read_all()?;

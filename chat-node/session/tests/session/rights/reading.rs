@@ -1,4 +1,4 @@
-//! Compares what `CHATHISTORY` and `SEARCH` give each client with what the model lets it read.
+//! Compares each client's `CHATHISTORY` and `SEARCH` results with what the model allows it to read.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use super::{
 const TARGETS: &str =
     "CHATHISTORY TARGETS timestamp=2000-01-01T00:00:00.000Z timestamp=2100-01-01T00:00:00.000Z 100";
 
-/// How a client names the message before which the next page ends.
+/// A way to page through history: the `CHATHISTORY` selector, and the message tag that supplies its value.
 #[derive(Clone, Copy)]
 struct Paging {
     selector: &'static str,
@@ -37,8 +37,10 @@ impl Run {
         Ok(())
     }
 
-    /// Whoever took the step, and one other client in turn, list their conversations. They read the one that the step
-    /// has named, and another one in turn.
+    /// Checks a sample of the history after a step.
+    ///
+    /// The readers are the step's `actor` and one more client, chosen round-robin. Each lists its
+    /// conversations, then reads the conversation `named` and one more, also chosen round-robin.
     pub(crate) fn read_sample(
         &mut self,
         actor: Option<Device>,
@@ -46,8 +48,8 @@ impl Run {
     ) -> Result<(), Violation> {
         let (readers, turn) = (self.readers(), self.steps.len());
         let in_turn = CHANNELS.into_iter().chain(NICKS).cycle().nth(turn % (CHANNELS.len() + NICKS.len()));
-        for (place, device) in readers.iter().copied().enumerate() {
-            if Some(device) == actor || place == turn / 3 % readers.len() {
+        for (index, device) in readers.iter().copied().enumerate() {
+            if Some(device) == actor || index == turn / 3 % readers.len() {
                 self.read_targets(device)?;
                 named.into_iter().chain(in_turn).try_for_each(|target| self.read(device, target, &[]))?;
             }
@@ -99,7 +101,7 @@ impl Run {
         if pagings.is_empty() { Ok(()) } else { self.search(device, &format!(";in={target}"), &texts) }
     }
 
-    /// Asks for more results as long as there are some.
+    /// Fetches all pages of a search and checks that it finds exactly the `expected` messages.
     fn search(
         &mut self,
         device: Device,
@@ -116,11 +118,9 @@ impl Run {
                 .iter()
                 .find_map(|line| Some(format!(";before={}", line.line().tags.get("chatroom.dev/more")?)));
         }
-        require(
-            found == *expected,
-            "a search finds the texts that the person may read, and no others",
-            || format!("{device:?} expected {expected:?} for {attributes:?}, got {found:?}"),
-        )
+        require(found == *expected, "a search finds the texts that the user may read, and no others", || {
+            format!("{device:?} expected {expected:?} for {attributes:?}, got {found:?}")
+        })
     }
 
     fn page_back(
@@ -130,11 +130,11 @@ impl Run {
         paging: Paging,
         length: usize,
     ) -> Vec<MessageNumber> {
-        // Pages end at other messages each time.
+        // Vary the page size, so that page boundaries fall on different messages each time.
         let limit = 1 + length / (5 + self.steps.len() % 7);
         let mut request = format!("CHATHISTORY LATEST {target} * {limit}");
         let mut all = Vec::new();
-        // A page may have nothing but redactions.
+        // A page may contain only redactions, so a page without messages does not end the loop.
         for _ in 0..=self.model.message_count() {
             let page = self.clients.ask(device, &request);
             let Some(at) = page.iter().find_map(|line| line.line().tags.get(paging.tag)) else { break };

@@ -1,11 +1,11 @@
-//! Reduces the steps of a failed run to those that the failure needs, and describes it.
+//! Shrinks a failed run to the steps that are needed to reproduce the failure, and formats the report.
 
 use super::{
     run::{Run, Setup, Violation},
     steps::Step,
 };
 
-/// Steps to spend on the search. Beyond them, the report is only longer.
+/// Maximum total number of steps replayed while shrinking. Reaching the limit only makes the report longer.
 const MAX_REPLAYED: usize = 200_000;
 
 pub(crate) fn describe(setup: Setup, mut run: Run, mut violation: Violation) -> String {
@@ -32,7 +32,8 @@ pub(crate) fn describe(setup: Setup, mut run: Run, mut violation: Violation) -> 
     format!("{setup:?}\n  steps:{steps}\n  as lines:\n    {lines}\n  {}", violation.details)
 }
 
-/// A failed run ends with the step that failed, so it is enough to read at the end.
+/// Replays `steps` and then checks all history. One check at the end is enough, because a failed run ends
+/// with the failing step.
 fn replay(run: &mut Run, steps: &[Step]) -> Result<(), Violation> {
     steps.iter().try_for_each(|step| run.take(*step))?;
     run.read_all()

@@ -1,4 +1,4 @@
-//! Takes each step in the model and in the room, and compares what clients are sent.
+//! Applies each step to both the model and the room, and compares what the clients receive.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,11 @@ use super::{
     steps::{Action, Device, Step, is_channel},
 };
 
-/// Time between two steps. It is more than the times of a burst of messages run ahead of the clock.
+/// Time between two steps. It exceeds the amount by which the timestamps in a burst of messages run ahead of
+/// the clock.
 const STEP_MS: u64 = 100;
-/// After so many steps, everybody reads everything; after the others, only a sample is read.
+/// Number of steps between checks of every client's whole history. After any other step, only a sample is
+/// checked.
 const READ_ALL_EVERY: usize = 120;
 
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +39,8 @@ pub(crate) struct Run {
     pub(crate) model: Model,
     pub(crate) clients: Clients,
     pub(crate) steps: Vec<Step>,
-    /// The rights and obstacles that have decided a JOIN, and the replies that have decided a message or its deletion.
+    /// Coverage of the run: the permissions and restrictions that decided a JOIN, and the replies that
+    /// decided a message or redaction.
     pub(crate) decisive: BTreeSet<String>,
     /// The conversation to which the last step wrote.
     written_to: Option<Conversation>,
@@ -64,14 +67,15 @@ impl Run {
         }
     }
 
-    /// Skips a step for which the model has no answer.
+    /// Applies `step` to the model and the room, and compares the results. Skips the step if the model does
+    /// not define its outcome.
     pub(crate) fn take(&mut self, step: Step) -> Result<(), Violation> {
         let actor = step.actor();
         let mut context = Context::default();
         if let Some(device) = actor.filter(|device| self.model.sessions.contains_key(device)) {
-            let visit = self.model.visit_of(device);
-            context.nick = visit.nick;
-            context.account = self.model.account_name(visit.person).unwrap_or_default();
+            let presence = self.model.presence_of(device);
+            context.nick = presence.nick;
+            context.account = self.model.account_name(presence.user).unwrap_or_default();
         }
         let Some(expected) = self.model.apply(step) else { return Ok(()) };
         self.steps.push(step);
@@ -159,9 +163,10 @@ impl Run {
         }
     }
 
-    /// It makes no difference to a client whether the list has the channels that it is in.
+    /// Checks the channel list that a client receives when it signs in. Channels that the client is already
+    /// in are ignored, since listing them has no effect.
     fn check_channels(&self, device: Device) -> Result<(), Violation> {
-        let account = &self.model.accounts[&self.model.visit_of(device).person];
+        let account = &self.model.accounts[&self.model.presence_of(device).user];
         let matters = |name: &&str| {
             self.model.channel_history(device, name).is_none() && !account.earlier_channels.contains(name)
         };

@@ -1,4 +1,4 @@
-//! What people, administrators and nodes do in a run.
+//! The steps that users, administrators and nodes can perform in a run.
 
 /// A nick, or the name of an account or a channel.
 pub(crate) type Name = &'static str;
@@ -7,19 +7,20 @@ pub(crate) const NICKS: [Name; 10] =
     ["ann", "ben", "cat", "dan", "gus", "ida", "joe", "kim", REGULAR, MANAGED];
 pub(crate) const CHANNELS: [Name; 4] = ["#a", "#b", "#c", DECLARED];
 
-/// The account that comes and goes more than a hundred times in some runs.
+/// Name of the account that reconnects more than a hundred times in some runs.
 pub(crate) const REGULAR: Name = "vic";
-/// An account of the administrators, and the operator of [`DECLARED`].
+/// Name of a managed account, which is a channel operator of [`DECLARED`].
 pub(crate) const MANAGED: Name = "mod";
+/// Name of the channel that is declared in the room's settings.
 pub(crate) const DECLARED: Name = "#lounge";
 
-/// One session of a client, through all its resumes.
+/// Identifies a client session. It stays the same across resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Device(pub(crate) usize);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// With an account, the client signs in by SASL.
+    /// Connects a new client. If `account` is set, the client signs in with SASL.
     Connect {
         device: Device,
         nick: Name,
@@ -27,14 +28,14 @@ pub(crate) enum Step {
     },
     By(Device, Action),
     Resume(Device),
-    /// By a server operator; for [`MANAGED`], by the administrators.
+    /// A server operator resets the account's password. For [`MANAGED`], an administrator does.
     ResetPassword(Name),
-    /// By a server operator.
+    /// A server operator deletes the account.
     DropAccount(Name),
     ResumeWindowPasses,
     Restart,
     FailOver,
-    /// To the feature level that has the rules.
+    /// Raises the room to the latest feature level, at which all modeled rules apply.
     Upgrade,
 }
 
@@ -46,7 +47,7 @@ impl Step {
         }
     }
 
-    /// The channel or nick whose conversation the step is most likely to affect.
+    /// Returns the channel or nick whose conversation the step is most likely to affect.
     pub(crate) fn target(self) -> Option<Name> {
         use Action::{Join, Moderate, Nick, Part, Redact, Say};
         match self {
@@ -60,13 +61,13 @@ impl Step {
     }
 }
 
-/// What a connected client does.
+/// An action of a connected client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Quit,
     LoseConnection,
     Nick(Name),
-    /// Registers the present nick.
+    /// Registers the current nick as an account.
     Register,
     Identify(Name),
     Authenticate(Name),
@@ -74,10 +75,11 @@ pub(crate) enum Action {
     RemoveCertificate,
     Drop,
     DropEverything,
-    /// The node dies as soon as it has confirmed the command.
+    /// Like `DropEverything`, but the node fails right after it has confirmed the command.
     DropEverythingAndFailOver,
     Say(Name),
-    /// The message that has so many later ones in the room, whether it is in this conversation or not.
+    /// Redacts a message in the given conversation. The number counts back from the room's latest message, so
+    /// it may select a message from another conversation.
     Redact(Name, usize),
     Prefer(Preference, bool),
     Join(Name, Option<Key>),
@@ -92,14 +94,15 @@ pub(crate) enum Preference {
     Silence(Mask),
 }
 
-/// How a message is sent. The rules are the same for all.
+/// The form in which a message is sent. The same rules apply to all forms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Form {
     #[default]
     Line,
     Multiline,
     Reaction,
-    /// The room writes it in the person's name, for a redaction or the invitation of an absent account.
+    /// A message that the server generates on a user's behalf, for a redaction or an invitation of an offline
+    /// account.
     Generated,
 }
 
@@ -116,9 +119,9 @@ pub(crate) enum Moderation {
     Key(Option<Key>),
     Limit(Option<usize>),
     Ban(Mask, bool),
-    /// `+e ~a:NAME`
+    /// Sets or removes a ban exception for an account (`+e ~a:NAME`).
     BanException(Name, bool),
-    /// `+I ~a:NAME`
+    /// Sets or removes an invite exception for an account (`+I ~a:NAME`).
     InviteException(Name, bool),
 }
 

@@ -1,43 +1,48 @@
-//! The table "Change".
+//! Rules for password changes and account deletion: "Change or delete data" in `docs/rights.md`.
 
 use std::collections::BTreeSet;
 
-use super::{Conversation, Expected, Model, Person, people::Ending, read::Message};
+use super::{Conversation, Expected, Model, User, people::Ending, read::Message};
 use crate::rights::steps::{Device, Rank};
 
 impl Model {
-    /// "The account's other clients are disconnected, cannot resume, and must sign in again."
-    pub(super) fn sign_out(&mut self, account: Person, except: Option<Device>) {
-        for device in self.devices(|session| self.visits[&session.visit].person == account) {
+    /// Ends all sessions of `account` other than `except`. Their clients cannot resume and must sign in
+    /// again.
+    pub(super) fn sign_out(&mut self, account: User, except: Option<Device>) {
+        for device in self.devices(|session| self.presences[&session.presence].user == account) {
             if Some(device) != except {
                 self.end_session(device, Ending::Disconnected);
             }
         }
     }
 
-    /// Messages from before the upgrade name only a visit. Open: whether that visit reads them once its account is
-    /// gone, and whether others then find them under the nick of a later visit.
-    pub(super) fn droppable(&self, person: Person) -> Option<Person> {
-        let account = &self.accounts[&self.registered(person)?];
+    /// Returns `user` if it is an account whose deletion has a specified effect.
+    ///
+    /// Messages from before the upgrade are attributed only to a presence. It is unspecified whether that
+    /// presence can still read them after its account is deleted, and whether other users then find them
+    /// under the nick of a later presence.
+    pub(super) fn droppable(&self, user: User) -> Option<User> {
+        let account = &self.accounts[&self.registered(user)?];
         let sides = self.messages.iter().filter_map(|message| Some([message.from, message.to?])).flatten();
-        let nicks: BTreeSet<_> = sides.filter(|side| side.person == person).map(|side| side.nick).collect();
-        let is_open = (account.spans_upgrade && !self.nicks_of(person).is_empty())
+        let nicks: BTreeSet<_> = sides.filter(|side| side.user == user).map(|side| side.nick).collect();
+        let is_unspecified = (account.spans_upgrade && !self.nicks_of(user).is_empty())
             || (account.predates_upgrade && nicks.len() > 1);
-        (!is_open).then_some(person)
+        (!is_unspecified).then_some(user)
     }
 
-    /// "The account ends with its rights and registrations. Its clients stay as the guests that they were before
-    /// signing in. What it wrote stays."
-    pub(super) fn drop_account(&mut self, account: Person) {
+    /// Deletes an account with its permissions and channel registrations.
+    ///
+    /// Its clients stay connected as the guests that they were before signing in. Its messages are kept.
+    pub(super) fn drop_account(&mut self, account: User) {
         self.accounts.remove(&account);
-        for (number, visit) in self.visits.iter_mut().filter(|(_, visit)| visit.person == account) {
+        for (number, presence) in self.presences.iter_mut().filter(|(_, presence)| presence.user == account) {
             // A resume may repeat what the client could read until now.
             for message in self.messages.iter_mut().filter(|message| message.other_than(account).is_some()) {
                 message.delivered_to.insert(*number);
             }
-            visit.person = visit.guest;
+            presence.user = presence.guest;
             let sides = self.messages.iter_mut().flat_map(Message::sides);
-            sides.filter(|side| side.original == visit.guest).for_each(|side| side.person = visit.guest);
+            sides.filter(|side| side.original == presence.guest).for_each(|side| side.user = presence.guest);
         }
         for channel in self.channels.values_mut() {
             channel.invitations.remove(&account);
@@ -48,10 +53,11 @@ impl Model {
         self.end_empty_channels();
     }
 
-    /// "The same, and all its messages are erased, from every visit: from history, from resumes and from open pages."
-    pub(super) fn drop_everything(&mut self, account: Person) -> Expected {
-        let written: Vec<bool> = self.messages.iter().map(|message| message.from.person == account).collect();
-        let own = self.devices(|session| self.visits[&session.visit].person == account);
+    /// Deletes an account and erases all its messages from history, from resume replays and from open web
+    /// clients.
+    pub(super) fn drop_everything(&mut self, account: User) -> Expected {
+        let written: Vec<bool> = self.messages.iter().map(|message| message.from.user == account).collect();
+        let own = self.devices(|session| self.presences[&session.presence].user == account);
         self.drop_account(account);
         let mut open_pages = BTreeSet::new();
         for device in self.devices(|session| session.is_connected) {
@@ -61,8 +67,8 @@ impl Model {
                     open_pages.insert((device, Conversation::Channel(name)));
                 }
             }
-            let reader = self.visit_of(device).person;
-            let mut of_account = self.messages.iter().filter(|message| message.from.person == account);
+            let reader = self.presence_of(device).user;
+            let mut of_account = self.messages.iter().filter(|message| message.from.user == account);
             if !own.contains(&device) && of_account.any(|message| message.other_than(reader).is_some()) {
                 open_pages.insert((device, Conversation::between(account, reader)));
             }

@@ -1,13 +1,13 @@
-//! The table "Enter".
+//! Rules for joining a channel: "Join a channel" in `docs/rights.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Expected, MessageNumber, Model, Person, Visit, VisitNumber};
+use super::{Expected, MessageNumber, Model, Presence, PresenceId, User};
 use crate::rights::steps::{Key, Mask, Name, Rank};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Obstacle {
-    /// A ban that is older than the person's invitation.
+    /// A ban that is older than the user's invitation.
     OlderBan,
     Ban,
     InviteOnly,
@@ -16,7 +16,7 @@ pub(crate) enum Obstacle {
     Limit,
 }
 
-/// The column "who".
+/// A permission that lets a user bypass some join restrictions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Right {
     Operator,
@@ -39,7 +39,7 @@ impl Right {
         Self::BanException,
     ];
 
-    /// The column "passes".
+    /// Returns whether this permission bypasses the given restriction.
     fn passes(self, obstacle: Obstacle) -> bool {
         use Obstacle::{AccountsOnly, Ban, InviteOnly, Key, Limit, OlderBan};
         match self {
@@ -53,28 +53,30 @@ impl Right {
     }
 }
 
-/// Rights are kept here and name a [`Person`], so they end "with the account, and with the channel".
+/// A channel in the model. It stores permissions by [`User`], so they end when the account or the channel is
+/// deleted.
 #[derive(Default)]
 pub(crate) struct Channel {
-    pub(crate) members: BTreeMap<VisitNumber, Option<Rank>>,
-    /// Its last member was disconnected, less than a resume window ago.
+    pub(crate) members: BTreeMap<PresenceId, Option<Rank>>,
+    /// Whether the last member was disconnected less than a resume window ago, which keeps the empty channel
+    /// alive.
     pub(super) awaits_return: bool,
-    /// With the founder. Empty unless the channel is registered or declared.
-    pub(crate) access: BTreeMap<Person, Rank>,
-    /// While `+i` is set: the accounts that pass it.
-    pub(super) invite_passes: Option<BTreeSet<Person>>,
-    /// While `+k` is set: the key, and the accounts that need not give it.
-    pub(crate) key: Option<(Key, BTreeSet<Person>)>,
+    /// The access list, including the founder. Empty unless the channel is registered or declared.
+    pub(crate) access: BTreeMap<User, Rank>,
+    /// The accounts that bypass `+i`, or `None` if `+i` is not set.
+    pub(super) invite_passes: Option<BTreeSet<User>>,
+    /// The channel key and the accounts that may join without it, or `None` if `+k` is not set.
+    pub(crate) key: Option<(Key, BTreeSet<User>)>,
     pub(super) is_accounts_only: bool,
     pub(super) only_accounts_speak: bool,
     pub(super) limit: Option<usize>,
-    /// With the time at which each was set.
+    /// The bans, each with the logical time at which it was set.
     pub(crate) bans: BTreeMap<Mask, usize>,
-    pub(super) ban_exceptions: BTreeSet<Person>,
-    pub(super) invite_exceptions: BTreeSet<Person>,
-    pub(super) invitations: BTreeMap<Person, Invitation>,
-    /// Visits that met `+i` or `+k` as an account at their last join.
-    pub(super) let_in: BTreeSet<VisitNumber>,
+    pub(super) ban_exceptions: BTreeSet<User>,
+    pub(super) invite_exceptions: BTreeSet<User>,
+    pub(super) invitations: BTreeMap<User, Invitation>,
+    /// Presences that were signed in and subject to `+i` or `+k` at their last join attempt.
+    pub(super) let_in: BTreeSet<PresenceId>,
     pub(super) history: Vec<MessageNumber>,
 }
 
@@ -85,28 +87,28 @@ pub(super) struct Invitation {
 }
 
 impl Channel {
-    fn has(&self, Visit { person, guest, .. }: Visit, right: Right) -> bool {
-        let rank = self.access.get(&person).copied();
+    fn has(&self, Presence { user, guest, .. }: Presence, right: Right) -> bool {
+        let rank = self.access.get(&user).copied();
         match right {
             Right::Operator => rank >= Some(Rank::Op),
             Right::Voice => matches!(rank, Some(Rank::HalfOp | Rank::Voice)),
-            Right::Invitation => self.is_invited(person) || self.is_invited(guest),
-            Right::InvitePass => self.invite_passes.as_ref().is_some_and(|passes| passes.contains(&person)),
-            Right::KeyPass => self.key.as_ref().is_some_and(|(_, passes)| passes.contains(&person)),
-            Right::InviteException => self.invite_exceptions.contains(&person),
-            Right::BanException => self.ban_exceptions.contains(&person),
+            Right::Invitation => self.is_invited(user) || self.is_invited(guest),
+            Right::InvitePass => self.invite_passes.as_ref().is_some_and(|passes| passes.contains(&user)),
+            Right::KeyPass => self.key.as_ref().is_some_and(|(_, passes)| passes.contains(&user)),
+            Right::InviteException => self.invite_exceptions.contains(&user),
+            Right::BanException => self.ban_exceptions.contains(&user),
         }
     }
 
-    pub(crate) fn is_invited(&self, person: Person) -> bool {
-        self.invitations.contains_key(&person)
+    pub(crate) fn is_invited(&self, user: User) -> bool {
+        self.invitations.contains_key(&user)
     }
 
-    fn obstacles(&self, visit: Visit, account: Option<Name>, given: Option<Key>) -> Vec<Obstacle> {
+    fn obstacles(&self, presence: Presence, account: Option<Name>, given: Option<Key>) -> Vec<Obstacle> {
         let invitations =
-            [visit.person, visit.guest].into_iter().filter_map(|person| self.invitations.get(&person));
+            [presence.user, presence.guest].into_iter().filter_map(|user| self.invitations.get(&user));
         let invited_at = invitations.map(|invitation| invitation.at).max().unwrap_or(0);
-        let masks = [Some(Mask::Nick(visit.nick)), account.map(Mask::Account)];
+        let masks = [Some(Mask::Nick(presence.nick)), account.map(Mask::Account)];
         let bans = masks.into_iter().filter_map(|mask| self.bans.get(&mask?));
         let bans = bans.map(|at| if *at < invited_at { Obstacle::OlderBan } else { Obstacle::Ban });
         let modes = [
@@ -118,20 +120,20 @@ impl Channel {
         bans.chain(modes.into_iter().flatten()).collect()
     }
 
-    pub(super) fn claim_rank(&mut self, visit: VisitNumber, person: Person) {
-        let due = self.access.get(&person).copied();
-        self.members.entry(visit).and_modify(|rank| *rank = due.max(*rank));
+    pub(super) fn claim_rank(&mut self, presence: PresenceId, user: User) {
+        let due = self.access.get(&user).copied();
+        self.members.entry(presence).and_modify(|rank| *rank = due.max(*rank));
     }
 
-    pub(super) fn passes(&mut self) -> impl Iterator<Item = &mut BTreeSet<Person>> {
+    pub(super) fn passes(&mut self) -> impl Iterator<Item = &mut BTreeSet<User>> {
         self.invite_passes.iter_mut().chain(self.key.iter_mut().map(|(_, passes)| passes))
     }
 }
 
 impl Model {
-    pub(super) fn join(&mut self, number: VisitNumber, name: Name, given: Option<Key>) -> Option<Expected> {
-        let visit = self.visits[&number];
-        let (person, account) = (visit.person, self.account_name(visit.person));
+    pub(super) fn join(&mut self, number: PresenceId, name: Name, given: Option<Key>) -> Option<Expected> {
+        let presence = self.presences[&number];
+        let (user, account) = (presence.user, self.account_name(presence.user));
         let first_rank = (!self.channels.contains_key(name)).then_some(Rank::Op);
         let channel = self.channels.entry(name).or_default();
         if channel.members.contains_key(&number) {
@@ -139,12 +141,12 @@ impl Model {
         }
         let (mut remaining, mut needed) = (Vec::new(), Vec::new());
         channel.let_in.remove(&number);
-        for obstacle in channel.obstacles(visit, account, given) {
+        for obstacle in channel.obstacles(presence, account, given) {
             channel.let_in.extend(
                 (account.is_some() && matches!(obstacle, Obstacle::InviteOnly | Obstacle::Key))
                     .then_some(number),
             );
-            let helps = |right: &Right| channel.has(visit, *right) && right.passes(obstacle);
+            let helps = |right: &Right| channel.has(presence, *right) && right.passes(obstacle);
             match Right::ALL.into_iter().filter(helps).collect::<Vec<_>>()[..] {
                 [] => remaining.push(obstacle),
                 [only] => needed.push(only),
@@ -155,63 +157,71 @@ impl Model {
             return Some(Expected::NotJoined(remaining));
         }
         channel.members.insert(number, first_rank);
-        channel.claim_rank(number, person);
+        channel.claim_rank(number, user);
         channel.awaits_return = false;
-        // "For a guest, the first join." One who has signed in since is like one who signs in as a member.
-        let was_invited_guest = channel.invitations.remove(&visit.guest).is_some();
-        if let Some(account) = self.accounts.get_mut(&person) {
+        // A guest's invitation ends with the first join. A guest who has signed in since the invitation is
+        // treated like one who signs in after joining.
+        let was_invited_guest = channel.invitations.remove(&presence.guest).is_some();
+        if let Some(account) = self.accounts.get_mut(&user) {
             account.channels.insert(name);
             if let Some((_, passes)) = channel.key.as_mut().filter(|(key, _)| Some(*key) == given) {
-                passes.insert(person);
+                passes.insert(user);
             }
             if let Some(passes) = channel.invite_passes.as_mut().filter(|_| was_invited_guest) {
-                passes.insert(person);
+                passes.insert(user);
             }
         }
         Some(Expected::Joined(needed))
     }
 
-    pub(super) fn part(&mut self, visit: VisitNumber, name: Name) -> Option<()> {
-        let person = self.visits[&visit].person;
+    pub(super) fn part(&mut self, presence: PresenceId, name: Name) -> Option<()> {
+        let user = self.presences[&presence].user;
         let mut members = self.channels.get(name).into_iter().flat_map(|channel| channel.members.keys());
-        // "`PART` also removes one that it cannot enter any more."
-        if members.any(|member| self.visits[member].person == person) || self.awaits_upgrade {
-            self.only_member_of_its_person(visit, name)?;
-            self.channels.get_mut(name)?.members.remove(&visit);
+        // `PART` removes a channel from the account's list even if the account can no longer join it.
+        if members.any(|member| self.presences[member].user == user) || self.awaits_upgrade {
+            self.only_member_of_its_user(presence, name)?;
+            self.channels.get_mut(name)?.members.remove(&presence);
         }
-        self.end_passes(person, name);
+        self.end_passes(user, name);
         Some(())
     }
 
-    /// Open: whether an account has left that is still a member under another nick.
-    pub(super) fn only_member_of_its_person(&self, visit: VisitNumber, name: Name) -> Option<()> {
+    /// Returns `Some` if `presence` is its user's only presence in the channel.
+    ///
+    /// It is unspecified whether an account has left a channel while it is still a member under another nick.
+    pub(super) fn only_member_of_its_user(&self, presence: PresenceId, name: Name) -> Option<()> {
         let members = self.channels.get(name)?.members.keys();
-        let own = members.filter(|member| self.visits[*member].person == self.visits[&visit].person);
-        own.eq([&visit]).then_some(())
+        let own = members.filter(|member| self.presences[*member].user == self.presences[&presence].user);
+        own.eq([&presence]).then_some(())
     }
 
-    /// "It parts or is kicked."
-    pub(super) fn end_passes(&mut self, person: Person, name: Name) {
+    /// Revokes the user's `+i` and `+k` bypasses after a part or kick, and removes the channel from the
+    /// account's list.
+    pub(super) fn end_passes(&mut self, user: User, name: Name) {
         for passes in self.channels.get_mut(name).into_iter().flat_map(Channel::passes) {
-            passes.remove(&person);
+            passes.remove(&user);
         }
-        if let Some(account) = self.accounts.get_mut(&person) {
+        if let Some(account) = self.accounts.get_mut(&user) {
             account.channels.remove(name);
         }
         self.end_empty_channels();
     }
 
-    /// Open: what the next account passes, if a deleted one has brought the guest past a lock.
-    pub(super) fn may_sign_in(&self, visit: VisitNumber) -> Option<()> {
+    /// Returns `Some` if the effect of signing in is specified for `presence`.
+    ///
+    /// It is unspecified what the new account may bypass if the guest got past `+i` or `+k` through an
+    /// account that was since deleted.
+    pub(super) fn may_sign_in(&self, presence: PresenceId) -> Option<()> {
         let was_let_in =
-            |channel: &Channel| channel.members.contains_key(&visit) && channel.let_in.contains(&visit);
+            |channel: &Channel| channel.members.contains_key(&presence) && channel.let_in.contains(&presence);
         (!self.channels.values().any(was_let_in)).then_some(())
     }
 
-    /// The account passes where the guest is a member. "An invitation that the guest has not used stays with the visit."
-    pub(super) fn hand_over_channels(&mut self, visit: VisitNumber, account: Person) {
+    /// Transfers the channels of a guest who signs in to `account`, which then bypasses `+i` and `+k` there.
+    /// Unused invitations stay with the guest.
+    pub(super) fn hand_over_channels(&mut self, presence: PresenceId, account: User) {
         for (name, channel) in &mut self.channels {
-            if channel.members.contains_key(&visit) {
+            if channel.members.contains_key(&presence) {
                 channel.passes().for_each(|passes| passes.extend([account]));
                 self.accounts.entry(account).and_modify(|account| account.channels.extend([*name]));
             }

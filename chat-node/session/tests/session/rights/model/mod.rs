@@ -1,11 +1,13 @@
-//! The rules of `docs/rights.md`, with nothing of the product in them.
+//! A model of the rules in `docs/rights.md`. It shares no code with the server.
 //!
-//! - `enter.rs`, `read.rs`, `change.rs`: the three tables.
-//! - `redact.rs`: the deletion of one message. `peace.rs`: who may write to a person.
-//! - `people.rs`: who is who, from a connection to the end of a visit.
-//! - `moderate.rs`: what members do to a channel.
+//! - `join.rs`, `read.rs`, `change.rs`: joining channels, reading history, and changing or deleting accounts.
+//! - `redact.rs`: deleting a single message.
+//! - `preferences.rs`: who may send direct messages to a user.
+//! - `users.rs`: sessions, nicks and accounts.
+//! - `moderate.rs`: channel moderation.
 //!
-//! A function that returns `None` has changed nothing: the step is impossible, or the rules leave its effect open.
+//! A step function returns `None`, and changes nothing, if the step is impossible or the rules do not specify
+//! its effect. Comments mark the latter cases as "Unspecified".
 
 mod change;
 mod enter;
@@ -24,81 +26,84 @@ pub(crate) use self::{
 };
 use crate::rights::steps::{Action, DECLARED, Device, Form, MANAGED, Name, Rank, Step};
 
-/// An account, or a guest for one visit. No number is used twice.
+/// Identifies an account, or a guest until it leaves. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Person(usize);
+pub(crate) struct User(usize);
 
-/// The stay of a person under one nick at a time, on one device or several.
+/// Identifies a presence: the period in which a user is online with one nick at a time, on one or more
+/// devices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct VisitNumber(usize);
+pub(crate) struct PresenceId(usize);
 
 #[derive(Default)]
 pub(crate) struct Model {
-    /// Whether the room is still below the feature level that has the rules.
+    /// Whether the room is still below the feature level at which the modeled rules apply.
     pub(crate) awaits_upgrade: bool,
-    pub(crate) accounts: BTreeMap<Person, Account>,
-    pub(crate) visits: BTreeMap<VisitNumber, Visit>,
+    pub(crate) accounts: BTreeMap<User, Account>,
+    pub(crate) presences: BTreeMap<PresenceId, Presence>,
     pub(crate) sessions: BTreeMap<Device, Session>,
     pub(crate) channels: BTreeMap<Name, Channel>,
     /// The last nicks of guests who have left.
-    departed: BTreeMap<Person, Name>,
+    departed: BTreeMap<User, Name>,
     messages: Vec<Message>,
-    preferences: BTreeMap<Person, Preferences>,
-    /// Numbers everything, and so also tells what is older.
+    preferences: BTreeMap<User, Preferences>,
+    /// Source of all IDs. It also serves as a logical clock.
     counter: usize,
 }
 
 #[derive(Default)]
 pub(crate) struct Account {
     pub(crate) name: Name,
-    /// What the web client joins again.
+    /// The channels that the web client rejoins for this account.
     pub(crate) channels: BTreeSet<Name>,
-    /// Joined before the upgrade, when nobody kept that list.
+    /// The channels joined before the upgrade, when the server did not track an account's channels.
     pub(crate) earlier_channels: BTreeSet<Name>,
     predates_upgrade: bool,
-    /// Its present or next visit may have begun before the upgrade, and so have messages of its own.
+    /// Whether the account's current or next presence may have started before the upgrade. Messages from that
+    /// time belong to the presence, not the account.
     spans_upgrade: bool,
-    pub(crate) visits: usize,
+    pub(crate) presences: usize,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Visit {
-    pub(crate) person: Person,
-    /// Who it is without an account.
-    guest: Person,
+pub(crate) struct Presence {
+    pub(crate) user: User,
+    /// The guest identity that applies while the user is not signed in.
+    guest: User,
     pub(crate) nick: Name,
 }
 
 pub(crate) struct Session {
-    pub(crate) visit: VisitNumber,
+    pub(crate) presence: PresenceId,
     pub(crate) is_connected: bool,
-    /// Messages that the client must be sent, at once or when it resumes.
+    /// Messages that the client must receive, either immediately or when it resumes.
     pub(crate) due: Vec<MessageNumber>,
 }
 
-/// What the client that takes a step must see of it.
+/// The result that the client performing a step must observe.
 #[derive(Debug)]
 pub(crate) enum Expected {
-    /// The effect shows in later steps.
+    /// Nothing is checked immediately. Later steps reveal the effect.
     Nothing,
     SignedIn,
     NotSignedIn,
-    /// With the rights without which it would have been refused.
+    /// The JOIN succeeds. Lists the permissions without which it would have been rejected.
     Joined(Vec<Right>),
-    /// For any of these reasons.
+    /// The JOIN is rejected because of any one of the listed restrictions.
     NotJoined(Vec<Obstacle>),
-    /// Without a conversation, the message is refused.
+    /// A message is sent to the conversation, or rejected if the conversation is `None`.
     Said(MessageNumber, Form, Option<Conversation>),
-    /// With the clients that must be told. Without any, the deletion is refused.
+    /// A message is redacted, and the listed clients must be notified. An empty list means that the redaction
+    /// is rejected.
     Redacted(MessageNumber, Vec<Device>),
-    /// Who must be told, and of which conversation.
+    /// An account's messages are erased. Lists the clients to notify, each with the affected conversation.
     Erased(BTreeSet<(Device, Conversation)>),
 }
 
 impl Model {
     pub(crate) fn new(awaits_upgrade: bool) -> Self {
         let mut model = Self { awaits_upgrade, ..Self::default() };
-        let managed = Person(model.next_number());
+        let managed = User(model.next_number());
         model.accounts.insert(managed, Account { name: MANAGED, ..Account::default() });
         let access = BTreeMap::from([(managed, Rank::Op)]);
         model.channels.insert(DECLARED, Channel { access, ..Channel::default() });
@@ -133,29 +138,29 @@ impl Model {
     }
 
     fn act(&mut self, device: Device, action: Action) -> Option<Expected> {
-        let visit = self.sessions.get(&device).filter(|session| session.is_connected)?.visit;
-        let person = self.visits[&visit].person;
+        let presence = self.sessions.get(&device).filter(|session| session.is_connected)?.presence;
+        let user = self.presences[&presence].user;
         match action {
             Action::Quit => self.quit(device),
             Action::LoseConnection => self.sessions.get_mut(&device)?.is_connected = false,
-            Action::Nick(nick) => self.change_nick(visit, nick)?,
-            Action::Register => return self.register(visit),
-            Action::Identify(name) | Action::Authenticate(name) => return self.sign_in(visit, name),
+            Action::Nick(nick) => self.change_nick(presence, nick)?,
+            Action::Register => return self.register(presence),
+            Action::Identify(name) | Action::Authenticate(name) => return self.sign_in(presence, name),
             Action::ChangePassword | Action::RemoveCertificate => {
-                self.sign_out(self.registered(person)?, Some(device));
+                self.sign_out(self.registered(user)?, Some(device));
             }
-            Action::Drop => self.drop_account(self.droppable(person)?),
-            Action::DropEverything => return Some(self.drop_everything(self.droppable(person)?)),
+            Action::Drop => self.drop_account(self.droppable(user)?),
+            Action::DropEverything => return Some(self.drop_everything(self.droppable(user)?)),
             Action::DropEverythingAndFailOver => {
-                self.drop_everything(self.droppable(person)?);
+                self.drop_everything(self.droppable(user)?);
                 self.lose_connections();
             }
-            Action::Say(target) => return self.say(visit, target),
+            Action::Say(target) => return self.say(presence, target),
             Action::Redact(target, later) => return self.redact(device, target, later),
-            Action::Prefer(preference, is_set) => self.prefer(visit, preference, is_set)?,
-            Action::Join(name, key) => return self.join(visit, name, key),
-            Action::Part(name) => self.part(visit, name)?,
-            Action::Moderate(name, moderation) => self.moderate(visit, name, moderation)?,
+            Action::Prefer(preference, is_set) => self.prefer(presence, preference, is_set)?,
+            Action::Join(name, key) => return self.join(presence, name, key),
+            Action::Part(name) => self.part(presence, name)?,
+            Action::Moderate(name, moderation) => self.moderate(presence, name, moderation)?,
         }
         Some(Expected::Nothing)
     }
@@ -166,7 +171,7 @@ impl Model {
     }
 }
 
-/// Whether an earlier feature level stores enough of the step for the rules to hold after the upgrade.
+/// Returns whether an older feature level stores enough about `step` for the rules to hold after the upgrade.
 fn is_same_before_upgrade(step: Step) -> bool {
     use crate::rights::steps::Moderation::{Access, Register};
     match step {

@@ -1,26 +1,32 @@
-//! The table "Write": who may send direct messages and invitations to a person.
+//! Rules for who may send direct messages and invitations to a user: "Send messages" in `docs/rights.md`.
 
 use std::collections::BTreeSet;
 
-use super::{Model, Person, Visit, VisitNumber};
+use super::{Model, Presence, PresenceId, User};
 use crate::rights::steps::{Mask, Preference};
 
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Preferences {
     is_accounts_only: bool,
-    accepted: BTreeSet<VisitNumber>,
+    accepted: BTreeSet<PresenceId>,
     silenced: BTreeSet<Mask>,
 }
 
 impl Model {
-    /// "A guest who signs in keeps its own, unless the account has some."
-    fn preferences_of(&self, person: Person, guest: Option<Person>) -> Preferences {
-        self.preferences.get(&person).or_else(|| self.preferences.get(&guest?)).cloned().unwrap_or_default()
+    /// Returns the preferences of `user`. A guest who signs in keeps its own preferences, unless the account
+    /// has some.
+    fn preferences_of(&self, user: User, guest: Option<User>) -> Preferences {
+        self.preferences.get(&user).or_else(|| self.preferences.get(&guest?)).cloned().unwrap_or_default()
     }
 
-    pub(super) fn prefer(&mut self, visit: VisitNumber, preference: Preference, is_set: bool) -> Option<()> {
-        let Visit { person, guest, .. } = self.visits[&visit];
-        let before = self.preferences_of(person, Some(guest));
+    pub(super) fn prefer(
+        &mut self,
+        presence: PresenceId,
+        preference: Preference,
+        is_set: bool,
+    ) -> Option<()> {
+        let Presence { user, guest, .. } = self.presences[&presence];
+        let before = self.preferences_of(user, Some(guest));
         let mut after = before.clone();
         match preference {
             Preference::AccountsOnly => after.is_accounts_only = is_set,
@@ -29,30 +35,33 @@ impl Model {
         }
         if after != before {
             self.preferences.remove(&guest);
-            self.preferences.insert(person, after);
+            self.preferences.insert(user, after);
             self.preferences.retain(|kept_for, kept| {
-                kept.accepted.retain(|accepted| self.visits.contains_key(accepted) || *kept_for != person);
+                kept.accepted.retain(|accepted| self.presences.contains_key(accepted) || *kept_for != user);
                 *kept != Preferences::default()
             });
         }
         Some(())
     }
 
-    pub(super) fn hand_over_preferences(&mut self, guest: Person, person: Person) {
+    pub(super) fn hand_over_preferences(&mut self, guest: User, user: User) {
         if let Some(own) = self.preferences.remove(&guest) {
-            self.preferences.entry(person).or_insert(own);
+            self.preferences.entry(user).or_insert(own);
         }
     }
 
-    /// `present` is the visit of the recipient that has the nick.
+    /// Returns whether `sender` may message `recipient`, or `None` if that is unspecified.
+    ///
+    /// `present` is the recipient's presence that holds the addressed nick, if any.
     pub(super) fn may_write_to(
         &self,
-        sender: VisitNumber,
-        recipient: Person,
-        present: Option<VisitNumber>,
+        sender: PresenceId,
+        recipient: User,
+        present: Option<PresenceId>,
     ) -> Option<bool> {
-        let (from, guest) = (self.visits[&sender], present.map(|visit| self.visits[&visit].guest));
-        let (preferences, account) = (self.preferences_of(recipient, guest), self.account_name(from.person));
+        let (from, guest) =
+            (self.presences[&sender], present.map(|presence| self.presences[&presence].guest));
+        let (preferences, account) = (self.preferences_of(recipient, guest), self.account_name(from.user));
         if present == Some(sender) {
             return Some(true);
         }
@@ -64,7 +73,7 @@ impl Model {
             return Some(true);
         }
         let written = self.messages.iter().filter(|message| {
-            message.from.person == recipient
+            message.from.user == recipient
                 && message.to.is_some_and(|to| to.original == from.guest)
                 && !message.is_erased
         });
@@ -72,7 +81,8 @@ impl Model {
         let is_certain = written.iter().any(|message| {
             !message.predates_upgrade && [Some(recipient), guest].contains(&Some(message.from.original))
         });
-        // Open: it has written only before the upgrade, or as the guest of another visit.
+        // Unspecified: the recipient has written to the sender only before the upgrade, or as the guest of
+        // another presence.
         (is_certain || written.is_empty()).then_some(is_certain)
     }
 }

@@ -1,9 +1,9 @@
-//! Who is who: devices, visits, nicks, and guests who become accounts.
+//! Models identity: devices, presences, nicks, and guests who sign in to accounts.
 
-use super::{Account, Expected, Model, Person, Session, Visit, VisitNumber};
+use super::{Account, Expected, Model, Presence, PresenceId, Session, User};
 use crate::rights::steps::{Device, MANAGED, Name};
 
-/// How a visit ends.
+/// The way in which a presence ends.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Ending {
     Goodbye,
@@ -11,34 +11,39 @@ pub(super) enum Ending {
 }
 
 impl Model {
-    pub(crate) fn account_named(&self, name: &str) -> Option<Person> {
-        self.accounts.iter().find(|(_, account)| account.name == name).map(|(person, _)| *person)
+    pub(crate) fn account_named(&self, name: &str) -> Option<User> {
+        self.accounts.iter().find(|(_, account)| account.name == name).map(|(user, _)| *user)
     }
 
-    pub(crate) fn holder_of(&self, nick: &str) -> Option<VisitNumber> {
-        self.visits.iter().find(|(_, visit)| visit.nick == nick).map(|(number, _)| *number)
+    pub(crate) fn holder_of(&self, nick: &str) -> Option<PresenceId> {
+        self.presences.iter().find(|(_, presence)| presence.nick == nick).map(|(number, _)| *number)
     }
 
-    pub(crate) fn visit_of(&self, device: Device) -> Visit {
-        self.visits[&self.sessions[&device].visit]
+    pub(crate) fn presence_of(&self, device: Device) -> Presence {
+        self.presences[&self.sessions[&device].presence]
     }
 
-    /// `None` for a guest.
-    pub(crate) fn account_name(&self, person: Person) -> Option<Name> {
-        self.accounts.get(&person).map(|account| account.name)
+    /// Returns the name of the user's account, or `None` for a guest.
+    pub(crate) fn account_name(&self, user: User) -> Option<Name> {
+        self.accounts.get(&user).map(|account| account.name)
     }
 
     pub(crate) fn devices(&self, is_wanted: impl Fn(&Session) -> bool) -> Vec<Device> {
         self.sessions.iter().filter(|(_, session)| is_wanted(session)).map(|(device, _)| *device).collect()
     }
 
-    /// The person, if it is an account that its owner can change.
-    pub(super) fn registered(&self, person: Person) -> Option<Person> {
-        self.account_name(person).filter(|name| *name != MANAGED).map(|_| person)
+    /// Returns `user` if it is an account that its owner can change, that is, neither a guest nor a managed
+    /// account.
+    pub(super) fn registered(&self, user: User) -> Option<User> {
+        self.account_name(user).filter(|name| *name != MANAGED).map(|_| user)
     }
 
-    pub(super) fn nicks_of(&self, person: Person) -> Vec<Name> {
-        self.visits.values().filter(|visit| visit.person == person).map(|visit| visit.nick).collect()
+    pub(super) fn nicks_of(&self, user: User) -> Vec<Name> {
+        self.presences
+            .values()
+            .filter(|presence| presence.user == user)
+            .map(|presence| presence.nick)
+            .collect()
     }
 
     pub(super) fn connect(&mut self, device: Device, nick: Name, name: Option<Name>) -> Option<Expected> {
@@ -49,60 +54,61 @@ impl Model {
         if self.account_named(nick).is_some_and(|owner| Some(owner) != account) {
             return None;
         }
-        let visit = match self.holder_of(nick) {
+        let presence = match self.holder_of(nick) {
             // Clients that sign in with the same nick share it.
-            Some(visit) => (Some(self.visits[&visit].person) == account).then_some(visit)?,
+            Some(presence) => (Some(self.presences[&presence].user) == account).then_some(presence)?,
             None => {
-                let visit = VisitNumber(self.next_number());
-                let guest = Person(self.next_number());
-                let person = account.unwrap_or(guest);
-                self.visits.insert(visit, Visit { person, guest, nick });
-                self.accounts.entry(person).and_modify(|account| account.visits += 1);
-                visit
+                let presence = PresenceId(self.next_number());
+                let guest = User(self.next_number());
+                let user = account.unwrap_or(guest);
+                self.presences.insert(presence, Presence { user, guest, nick });
+                self.accounts.entry(user).and_modify(|account| account.presences += 1);
+                presence
             }
         };
-        self.sessions.insert(device, Session { visit, is_connected: true, due: Vec::new() });
+        self.sessions.insert(device, Session { presence, is_connected: true, due: Vec::new() });
         Some(if account.is_some() { Expected::SignedIn } else { Expected::NotSignedIn })
     }
 
-    pub(super) fn change_nick(&mut self, visit: VisitNumber, nick: Name) -> Option<()> {
+    pub(super) fn change_nick(&mut self, presence: PresenceId, nick: Name) -> Option<()> {
         let owner = self.account_named(nick);
-        let is_own = owner == Some(self.visits[&visit].person);
+        let is_own = owner == Some(self.presences[&presence].user);
         match self.holder_of(nick) {
-            // The owner takes the nick back from its other visit.
-            Some(holder) if is_own && holder != visit => self.end_visit(holder, Ending::Disconnected),
+            // The owner takes the nick back from its other presence.
+            Some(holder) if is_own && holder != presence => self.end_presence(holder, Ending::Disconnected),
             None if is_own || owner.is_none() => {}
             _ => return None,
         }
-        self.visits.get_mut(&visit)?.nick = nick;
+        self.presences.get_mut(&presence)?.nick = nick;
         Some(())
     }
 
-    pub(super) fn register(&mut self, visit: VisitNumber) -> Option<Expected> {
-        let Visit { person, nick, .. } = self.visits[&visit];
-        if self.accounts.contains_key(&person) {
+    pub(super) fn register(&mut self, presence: PresenceId) -> Option<Expected> {
+        let Presence { user, nick, .. } = self.presences[&presence];
+        if self.accounts.contains_key(&user) {
             return (!self.awaits_upgrade).then_some(Expected::NotSignedIn);
         }
-        self.may_sign_in(visit)?;
-        let account = Person(self.next_number());
+        self.may_sign_in(presence)?;
+        let account = User(self.next_number());
         self.accounts.insert(account, Account { name: nick, ..Account::default() });
-        self.sign_in(visit, nick)
+        self.sign_in(presence, nick)
     }
 
-    /// "A guest who signs in or registers becomes that account, with the conversations of that visit. To use another
-    /// account, connect again."
-    pub(super) fn sign_in(&mut self, visit: VisitNumber, name: Name) -> Option<Expected> {
-        let (person, account) = (self.visits[&visit].person, self.account_named(name)?);
-        if !self.accounts.contains_key(&person) {
-            self.may_sign_in(visit)?;
-            self.visits.get_mut(&visit)?.person = account;
-            self.hand_over_messages(person, account);
-            self.hand_over_channels(visit, account);
-        } else if person != account {
+    /// Signs a guest in. The account takes over the guest's conversations and channels.
+    ///
+    /// A client that is already signed in must reconnect to use another account.
+    pub(super) fn sign_in(&mut self, presence: PresenceId, name: Name) -> Option<Expected> {
+        let (user, account) = (self.presences[&presence].user, self.account_named(name)?);
+        if !self.accounts.contains_key(&user) {
+            self.may_sign_in(presence)?;
+            self.presences.get_mut(&presence)?.user = account;
+            self.hand_over_messages(user, account);
+            self.hand_over_channels(presence, account);
+        } else if user != account {
             return Some(Expected::NotSignedIn);
         }
         for channel in self.channels.values_mut() {
-            channel.claim_rank(visit, account);
+            channel.claim_rank(presence, account);
         }
         Some(Expected::SignedIn)
     }
@@ -128,24 +134,24 @@ impl Model {
     }
 
     pub(super) fn end_session(&mut self, device: Device, ending: Ending) {
-        let visit = self.sessions.remove(&device).expect("the device has a session").visit;
-        if self.devices(|session| session.visit == visit).is_empty() {
-            self.end_visit(visit, ending);
+        let presence = self.sessions.remove(&device).expect("the device has a session").presence;
+        if self.devices(|session| session.presence == presence).is_empty() {
+            self.end_presence(presence, ending);
         }
     }
 
-    /// "`QUIT` and a lost connection end none" of the rights.
-    fn end_visit(&mut self, visit: VisitNumber, ending: Ending) {
-        let Visit { person, guest, nick } = self.visits.remove(&visit).expect("the visit goes on");
-        self.sessions.retain(|_, session| session.visit != visit);
-        self.hand_over_preferences(guest, person);
-        if person == guest {
-            self.departed.insert(person, nick);
-        } else if self.nicks_of(person).is_empty() {
-            self.accounts.entry(person).and_modify(|account| account.spans_upgrade = false);
+    /// Removes a presence from the room. Neither `QUIT` nor a lost connection ends an account's permissions.
+    fn end_presence(&mut self, presence: PresenceId, ending: Ending) {
+        let Presence { user, guest, nick } = self.presences.remove(&presence).expect("the presence goes on");
+        self.sessions.retain(|_, session| session.presence != presence);
+        self.hand_over_preferences(guest, user);
+        if user == guest {
+            self.departed.insert(user, nick);
+        } else if self.nicks_of(user).is_empty() {
+            self.accounts.entry(user).and_modify(|account| account.spans_upgrade = false);
         }
         for channel in self.channels.values_mut() {
-            if channel.members.remove(&visit).is_some() && channel.members.is_empty() {
+            if channel.members.remove(&presence).is_some() && channel.members.is_empty() {
                 channel.awaits_return = ending == Ending::Disconnected;
             }
             channel.invitations.remove(&guest);

@@ -1,8 +1,8 @@
-//! The table "Read", and the messages that it is about.
+//! Models messages and who may read them: "Read history" in `docs/rights.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Expected, Model, Person, Visit, VisitNumber};
+use super::{Expected, Model, Presence, PresenceId, User};
 use crate::rights::steps::{Device, Form, Name, is_channel};
 
 /// Messages are numbered in the order in which they were written.
@@ -11,18 +11,18 @@ pub(crate) type MessageNumber = usize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Conversation {
     Channel(Name),
-    /// The lower number first.
-    Direct(Person, Person),
+    /// A direct conversation. The user with the lower number comes first.
+    Direct(User, User),
 }
 
 pub(super) struct Message {
     pub(super) from: Side,
     pub(super) to: Option<Side>,
-    pub(super) delivered_to: BTreeSet<VisitNumber>,
-    /// The visit to whose nick a direct message was written.
-    pub(super) addressed: Option<VisitNumber>,
+    pub(super) delivered_to: BTreeSet<PresenceId>,
+    /// For a direct message, the presence that held the nick to which it was addressed.
+    pub(super) addressed: Option<PresenceId>,
     pub(super) form: Form,
-    /// With its account.
+    /// Whether the message was erased together with its author's account.
     pub(super) is_erased: bool,
     pub(super) is_redacted: bool,
     pub(super) predates_upgrade: bool,
@@ -31,10 +31,10 @@ pub(super) struct Message {
 /// The sender or the recipient of a message.
 #[derive(Clone, Copy)]
 pub(super) struct Side {
-    pub(super) person: Person,
+    pub(super) user: User,
     pub(super) nick: Name,
-    /// The person at that time: a guest may have become an account since.
-    pub(super) original: Person,
+    /// The user at the time of the message. It differs from `user` if a guest has signed in since.
+    pub(super) original: User,
 }
 
 impl Message {
@@ -55,15 +55,16 @@ impl Message {
         self.to.iter_mut().chain([&mut self.from])
     }
 
-    /// The other side, if this is a direct message of the person.
-    pub(super) fn other_than(&self, person: Person) -> Option<Side> {
+    /// Returns the other participant, if this is a direct message from or to `user` that was not erased.
+    pub(super) fn other_than(&self, user: User) -> Option<Side> {
         let to = self.to.filter(|_| !self.is_erased)?;
-        if self.from.person == person { Some(to) } else { (to.person == person).then_some(self.from) }
+        if self.from.user == user { Some(to) } else { (to.user == user).then_some(self.from) }
     }
 }
 
 impl Model {
-    /// What a client reads under the name of a channel or a nick. `None` if it may not ask.
+    /// Returns the history that a client gets for a channel or nick, or `None` if the request must be
+    /// rejected.
     pub(crate) fn history(&self, device: Device, target: Name) -> Option<Vec<MessageNumber>> {
         if is_channel(target) {
             self.channel_history(device, target)
@@ -72,7 +73,7 @@ impl Model {
         }
     }
 
-    /// "A search finds the texts that the person may read."
+    /// Returns the messages that a search must find: all text messages that the client's user may read.
     pub(crate) fn searchable(&self, device: Device) -> BTreeSet<MessageNumber> {
         let channels = self.channels.keys().filter_map(|name| self.channel_history(device, name));
         let people = self.direct_conversations(device).into_values().map(|(_, numbers)| numbers);
@@ -91,14 +92,15 @@ impl Model {
         self.messages.len()
     }
 
-    /// "Its members, also what is older than their join." `None` for others.
+    /// Returns a channel's history, including messages from before the client joined. Returns `None` for
+    /// non-members.
     pub(crate) fn channel_history(&self, device: Device, name: &str) -> Option<Vec<MessageNumber>> {
         let channel = self.channels.get(name)?;
-        channel.members.get(&self.sessions[&device].visit)?;
+        channel.members.get(&self.sessions[&device].presence)?;
         Some(channel.history.iter().copied().filter(|number| self.is_shown(*number)).collect())
     }
 
-    /// "Both persons": all conversations with those whom the nick names.
+    /// Returns the client's direct messages with all users that `nick` refers to.
     fn direct_history(&self, device: Device, nick: Name) -> Vec<MessageNumber> {
         let owner = self.account_named(nick);
         let mut numbers: Vec<MessageNumber> = (self.direct_conversations(device).into_iter())
@@ -112,21 +114,25 @@ impl Model {
         numbers
     }
 
-    /// A nick that names nobody any more may find one of the reader's conversations that ended under it.
+    /// Returns the alternative histories that are acceptable for a `nick` that no longer refers to any user.
+    ///
+    /// The server may return any of the client's conversations whose last message used that nick.
     pub(crate) fn ended_under(&self, device: Device, nick: Name) -> Vec<Vec<MessageNumber>> {
         if self.holder_of(nick).is_some() || !self.direct_history(device, nick).is_empty() {
             return Vec::new();
         }
-        let has_ended = |(other, (_, numbers)): &(Person, (Name, Vec<MessageNumber>))| {
+        let has_ended = |(other, (_, numbers)): &(User, (Name, Vec<MessageNumber>))| {
             let last = &self.messages[numbers[numbers.len() - 1]];
-            last.to.iter().chain([&last.from]).any(|side| side.person == *other && side.nick == nick)
+            last.to.iter().chain([&last.from]).any(|side| side.user == *other && side.nick == nick)
         };
         let ended = self.direct_conversations(device).into_iter().filter(has_ended);
         ended.map(|(_, (_, all))| all.into_iter().filter(|number| self.is_shown(*number)).collect()).collect()
     }
 
-    /// For each conversation that has had messages, the names under one of which it is listed, and whether it must be: it
-    /// has a text.
+    /// Returns the expected `CHATHISTORY TARGETS` entry for each conversation that has had messages.
+    ///
+    /// An entry holds the names under which the conversation may be listed, and whether it must be listed. It
+    /// must be listed if it contains a text message.
     pub(crate) fn targets(&self, device: Device) -> Vec<(Vec<Name>, bool)> {
         let has_text = |numbers: &[MessageNumber]| numbers.iter().any(|number| self.is_text(*number));
         let channels = self.channels.iter().filter(|(name, channel)| {
@@ -142,23 +148,26 @@ impl Model {
             .collect()
     }
 
-    /// "The other person's present nick, the name of an absent account, or the last nick of a guest who has left."
-    /// A deleted account has only its nick in the last message.
-    fn listed_under(&self, person: Person, in_last_message: Name) -> Vec<Name> {
-        let present = self.nicks_of(person);
+    /// Returns the names under which a conversation with `user` may be listed.
+    ///
+    /// These are the user's current nicks, the name of an offline account, or the last nick of a guest who
+    /// has left. A deleted account is listed under its nick in the last message.
+    fn listed_under(&self, user: User, in_last_message: Name) -> Vec<Name> {
+        let present = self.nicks_of(user);
         if !present.is_empty() {
             return present;
         }
-        vec![self.account_name(person).or(self.departed.get(&person).copied()).unwrap_or(in_last_message)]
+        vec![self.account_name(user).or(self.departed.get(&user).copied()).unwrap_or(in_last_message)]
     }
 
-    /// By the other person, with its nick in the last message.
-    fn direct_conversations(&self, device: Device) -> BTreeMap<Person, (Name, Vec<MessageNumber>)> {
-        let reader = self.visit_of(device).person;
-        let mut conversations = BTreeMap::<Person, (Name, Vec<MessageNumber>)>::new();
+    /// Returns the client's direct conversations, keyed by the other user. Each has that user's nick in the
+    /// last message, and the messages.
+    fn direct_conversations(&self, device: Device) -> BTreeMap<User, (Name, Vec<MessageNumber>)> {
+        let reader = self.presence_of(device).user;
+        let mut conversations = BTreeMap::<User, (Name, Vec<MessageNumber>)>::new();
         for (number, message) in self.messages.iter().enumerate() {
             if let Some(other) = message.other_than(reader) {
-                let (nick, numbers) = conversations.entry(other.person).or_default();
+                let (nick, numbers) = conversations.entry(other.user).or_default();
                 *nick = other.nick;
                 numbers.push(number);
             }
@@ -166,19 +175,19 @@ impl Model {
         conversations
     }
 
-    /// Whether the client may get the message without asking: at once, when it resumes, or when it signs in.
+    /// Returns whether the server may push the message to the client: live, on resume, or at sign-in.
     pub(crate) fn may_be_sent(&self, device: Device, number: MessageNumber) -> bool {
         let message = &self.messages[number];
-        message.delivered_to.contains(&self.sessions[&device].visit)
-            || message.other_than(self.visit_of(device).person).is_some()
+        message.delivered_to.contains(&self.sessions[&device].presence)
+            || message.other_than(self.presence_of(device).user).is_some()
     }
 
     pub(crate) fn is_erased(&self, number: MessageNumber) -> bool {
         self.messages[number].is_erased || self.messages[number].is_redacted
     }
 
-    pub(super) fn say(&mut self, visit: VisitNumber, target: Name) -> Option<Expected> {
-        let (from, number) = (self.side(visit), self.messages.len());
+    pub(super) fn say(&mut self, presence: PresenceId, target: Name) -> Option<Expected> {
+        let (from, number) = (self.side(presence), self.messages.len());
         let form = match number % 7 {
             2 if !self.awaits_upgrade => Form::Multiline,
             5 if !self.awaits_upgrade => Form::Reaction,
@@ -190,10 +199,10 @@ impl Model {
         if is_channel(target) {
             let channel = self.channels.get_mut(target)?;
             let may_speak = |rank: &&Option<_>| {
-                rank.is_some() || !channel.only_accounts_speak || self.accounts.contains_key(&from.person)
+                rank.is_some() || !channel.only_accounts_speak || self.accounts.contains_key(&from.user)
             };
-            if let Some(rank) = channel.members.get(&visit).filter(may_speak) {
-                // Whom a ban silences is no part of these rules.
+            if let Some(rank) = channel.members.get(&presence).filter(may_speak) {
+                // The model does not cover which members a ban prevents from speaking.
                 (rank.is_some() || channel.bans.is_empty()).then_some(())?;
                 channel.history.push(number);
                 message.delivered_to.extend(channel.members.keys());
@@ -204,37 +213,37 @@ impl Model {
             let to = match holder {
                 Some(holder) => self.side(holder),
                 None => {
-                    let person = self.account_named(target)?;
-                    Side { person, nick: target, original: person }
+                    let user = self.account_named(target)?;
+                    Side { user, nick: target, original: user }
                 }
             };
-            if self.may_write_to(visit, to.person, holder)? {
+            if self.may_write_to(presence, to.user, holder)? {
                 (message.to, message.addressed) = (Some(to), holder);
-                message.delivered_to.extend(holder.into_iter().chain([visit]));
-                conversation = Some(Conversation::between(from.person, to.person));
+                message.delivered_to.extend(holder.into_iter().chain([presence]));
+                conversation = Some(Conversation::between(from.user, to.user));
             }
         }
         for session in self.sessions.values_mut() {
-            session.due.extend(message.delivered_to.contains(&session.visit).then_some(number));
+            session.due.extend(message.delivered_to.contains(&session.presence).then_some(number));
         }
         self.messages.push(message);
         Some(Expected::Said(number, form, conversation))
     }
 
-    pub(super) fn side(&self, visit: VisitNumber) -> Side {
-        let Visit { person, nick, .. } = self.visits[&visit];
-        Side { person, nick, original: person }
+    pub(super) fn side(&self, presence: PresenceId) -> Side {
+        let Presence { user, nick, .. } = self.presences[&presence];
+        Side { user, nick, original: user }
     }
 
-    pub(super) fn hand_over_messages(&mut self, guest: Person, account: Person) {
-        for side in self.messages.iter_mut().flat_map(Message::sides).filter(|side| side.person == guest) {
-            side.person = account;
+    pub(super) fn hand_over_messages(&mut self, guest: User, account: User) {
+        for side in self.messages.iter_mut().flat_map(Message::sides).filter(|side| side.user == guest) {
+            side.user = account;
         }
     }
 }
 
 impl Conversation {
-    pub(super) fn between(one: Person, other: Person) -> Self {
+    pub(super) fn between(one: User, other: User) -> Self {
         Self::Direct(one.min(other), one.max(other))
     }
 }

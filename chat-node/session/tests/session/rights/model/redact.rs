@@ -1,4 +1,4 @@
-//! The row "a message" of the table "Change".
+//! Rules for redaction: "Delete a message" in `docs/rights.md`.
 
 use super::{
     Expected, Model,
@@ -7,33 +7,38 @@ use super::{
 use crate::rights::steps::{Device, Name, Rank, is_channel};
 
 impl Model {
-    /// "Its author, while it can read the message; in a channel also half-operators and above."
+    /// Redacts the message that is `later` messages before the room's latest.
+    ///
+    /// The author may do so while it can read the message. In a channel, half-operators and higher ranks may
+    /// too.
     pub(super) fn redact(&mut self, device: Device, target: Name, later: usize) -> Option<Expected> {
-        let (visit, number) = (self.sessions[&device].visit, self.messages.len().checked_sub(later + 1)?);
-        let (from, original) = (self.side(visit), &self.messages[number]);
-        // Open: how far the earlier visits of an account are known; which of several ended conversations a nick finds.
+        let (presence, number) =
+            (self.sessions[&device].presence, self.messages.len().checked_sub(later + 1)?);
+        let (from, original) = (self.side(presence), &self.messages[number]);
+        // Unspecified: how many of an account's earlier presences are known, and which of several ended
+        // conversations a nick refers to.
         (!original.predates_upgrade && self.ended_under(device, target).is_empty()).then_some(())?;
         let members = self.channels.get(target).map(|channel| &channel.members);
-        let rank = members.and_then(|members| *members.get(&visit)?);
+        let rank = members.and_then(|members| *members.get(&presence)?);
         let is_readable = self.history(device, target).is_some_and(|history| history.contains(&number));
-        if !is_readable || (original.from.person != from.person && rank < Some(Rank::HalfOp)) {
+        if !is_readable || (original.from.user != from.user && rank < Some(Rank::HalfOp)) {
             return Some(Expected::Redacted(number, Vec::new()));
         }
-        let to = original.to.map(|Side { person, .. }| {
-            let nicks = self.nicks_of(person);
+        let to = original.to.map(|Side { user, .. }| {
+            let nicks = self.nicks_of(user);
             let nick =
                 if nicks.contains(&target) { target } else { nicks.first().copied().unwrap_or(target) };
-            Side { person, nick, original: person }
+            Side { user, nick, original: user }
         });
         // The clients of a deleted account stay as guests, and still show the message.
-        let former = original.addressed.filter(|_| to.is_some_and(|to| self.nicks_of(to.person).is_empty()));
+        let former = original.addressed.filter(|_| to.is_some_and(|to| self.nicks_of(to.user).is_empty()));
         let told = self.devices(|session| {
-            let person = self.visits[&session.visit].person;
+            let user = self.presences[&session.presence].user;
             let is_reader = match members {
-                Some(members) => members.contains_key(&session.visit),
-                None => to.into_iter().chain([from]).any(|side| side.person == person),
+                Some(members) => members.contains_key(&session.presence),
+                None => to.into_iter().chain([from]).any(|side| side.user == user),
             };
-            session.is_connected && (is_reader || former == Some(session.visit))
+            session.is_connected && (is_reader || former == Some(session.presence))
         });
         self.messages[number].is_redacted = true;
         if is_channel(target) {

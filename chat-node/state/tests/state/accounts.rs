@@ -1,4 +1,4 @@
-//! Accounts: a nick belongs to its owner, on every replica and after every restart.
+//! Tests accounts: a registered nick belongs to its owner, on every replica and after every restart.
 
 use chat_state::{
     command::{Credentials, DirectoryCommand, IdentityHash, OpenSession, PasswordKeys, Proof, SignedIn},
@@ -49,7 +49,7 @@ fn room_with_accounts() -> (Room, Incarnation) {
     (room, node)
 }
 
-/// A room in which Ann has registered her nick.
+/// Creates a room in which Ann has registered her nick.
 fn room_with_account() -> (Room, Incarnation, ClientSession) {
     let (mut room, node) = room_with_accounts();
     let ann = room.open(node, "ann");
@@ -73,12 +73,13 @@ fn a_nick_belongs_to_its_account() {
     assert_eq!(refused(again), Refusal::AccountExists);
 }
 
-/// A replay shows a QUIT if it is not known any more who shared a channel with its user.
+/// Removing the placeholder user (mailbox) of an offline account must not be replayed as a QUIT. A replay
+/// normally includes a QUIT when it is no longer known who shared a channel with the user.
 #[test]
-fn the_end_of_a_mailbox_is_replayed_to_nobody() {
+fn closing_a_mailbox_is_not_replayed_as_a_quit() {
     let (mut room, node, ann) = room_with_account();
     expect_event(room.close(ann));
-    room.sweep(node);
+    room.release_closing_users(node);
     let bob = room.open(node, "bob");
     let seen = [(ShardId::DIRECTORY, room.directory.position())].into();
     let open = DirectoryCommand::OpenMailbox { account: "ann".into(), shards: room.shard_count() };
@@ -91,14 +92,14 @@ fn the_end_of_a_mailbox_is_replayed_to_nobody() {
     room.forget(node, ShardId(1), user);
     room.now_ms += 400_000;
     room.join(bob, "#lounge");
-    room.sweep_after_forgetting(node, user);
+    room.release_nick(node, user);
     let replayed = replay(bob.user, &room.directory, &room.shards, &seen).events;
     let kinds: Vec<_> = replayed.iter().map(|replayed| &replayed.event.kind).collect();
     assert!(matches!(kinds[..], [EventKind::Joined { .. }]), "{kinds:?}");
 }
 
 #[test]
-fn a_password_that_was_changed_meanwhile_signs_nobody_in() {
+fn sign_in_fails_if_the_password_changed_after_verification() {
     let (mut room, node, ann) = room_with_account();
     let verified = set_at(&room, "ann");
     expect_event(room.directory_request(ann, DirectoryCommand::SetPassword { password: password(2) }));
@@ -108,7 +109,7 @@ fn a_password_that_was_changed_meanwhile_signs_nobody_in() {
 }
 
 #[test]
-fn a_further_client_shares_the_user_until_the_last_one_leaves() {
+fn clients_of_an_account_share_one_user_until_the_last_one_leaves() {
     let (mut room, node, ann) = room_with_account();
     let at = set_at(&room, "ann");
     let event = expect_event(open_signed_in(&mut room, node, "ANN", "ann", at));
@@ -144,7 +145,7 @@ fn a_user_whose_account_is_always_on_stays_for_thirty_days() {
 }
 
 #[test]
-fn without_its_account_nobody_stays_absent() {
+fn deleting_an_account_expires_its_offline_always_on_user() {
     let (mut room, node, ann) = room_with_account();
     expect_event(room.directory_request(ann, DirectoryCommand::SetAlwaysOn { is_on: true }));
     room.close(ann);
@@ -157,7 +158,7 @@ fn without_its_account_nobody_stays_absent() {
 }
 
 #[test]
-fn the_owner_takes_the_nick_back_from_somebody_who_had_it_first() {
+fn the_account_owner_reclaims_its_nick_from_an_earlier_holder() {
     let (mut room, node) = room_with_accounts();
     let squatter = room.open(node, "ann");
     let command =
@@ -170,7 +171,7 @@ fn the_owner_takes_the_nick_back_from_somebody_who_had_it_first() {
 }
 
 #[test]
-fn only_administrators_change_their_accounts() {
+fn only_administrators_can_change_managed_accounts() {
     let (mut room, node) = room_with_accounts();
     let command =
         DirectoryCommand::ManageAccount { account: "ann".into(), credentials: managed(password(1)) };
@@ -192,7 +193,7 @@ fn only_administrators_change_their_accounts() {
 }
 
 #[test]
-fn an_identity_has_one_account_and_takes_nobody_elses() {
+fn an_identity_maps_to_one_account_and_cannot_take_over_another() {
     let (mut room, node, ann) = room_with_account();
     let person = |account: &str, n| SignedIn {
         account: account.into(),
@@ -219,7 +220,7 @@ fn an_identity_has_one_account_and_takes_nobody_elses() {
 }
 
 #[test]
-fn only_server_operators_disconnect_people() {
+fn only_server_operators_can_kill_users() {
     let (mut room, node, ann) = room_with_account();
     let bob = room.open(node, "bob");
     let kill = |user: UserId| DirectoryCommand::Kill { user, reason: "spam".into() };
@@ -235,7 +236,7 @@ fn accounts_need_their_feature_level() {
     let (mut room, node) = Room::small();
     let ann = room.open(node, "ann");
     let register = || DirectoryCommand::RegisterAccount { password: password(1) };
-    // A program of the released version could not read the snapshots.
+    // An older release could not read a snapshot that contains accounts.
     assert_eq!(refused(room.directory_request(ann, register())), Refusal::Malformed);
     room.raise_level(node);
     expect_event(room.directory_request(ann, register()));

@@ -30,7 +30,8 @@ fn changes(outcome: Outcome) -> Vec<ModeChange> {
     }
 }
 
-/// A channel with an operator, and a user outside.
+/// Creates a room with one channel. Returns the room, its node, the channel operator, a non-member and the
+/// channel.
 fn lounge() -> (Room, Incarnation, ClientSession, ClientSession, ChannelId) {
     let (mut room, node) = Room::small();
     let op = room.open(node, "op");
@@ -40,7 +41,7 @@ fn lounge() -> (Room, Incarnation, ClientSession, ClientSession, ChannelId) {
 }
 
 #[test]
-fn a_ban_may_name_a_network() {
+fn a_ban_can_match_a_cidr_range() {
     let (mut room, node) = Room::small();
     let op = room.open(node, "op");
     let channel = room.join(op, "#a");
@@ -95,7 +96,7 @@ fn a_channel_of_another_shard_is_malformed() {
 }
 
 #[test]
-fn a_channel_ends_with_its_last_member_history_included() {
+fn a_channel_and_its_history_are_deleted_when_the_last_member_leaves() {
     let (mut room, _, op, guest, channel) = lounge();
     expect_event(room.send_to_channel(op, channel, "hello", None));
     expect_event(room.topic(op, channel, "old"));
@@ -144,7 +145,7 @@ fn topics() {
 }
 
 #[test]
-fn modes_need_an_operator_and_only_what_changes_happens() {
+fn mode_changes_need_an_operator_and_skip_no_ops() {
     let (mut room, _, op, guest, channel) = lounge();
     assert_eq!(
         refused(room.mode(guest, channel, vec![flag(ChannelFlag::Secret, true)])),
@@ -189,7 +190,7 @@ fn highest_and_all_prefixes() {
 }
 
 #[test]
-fn lists_hold_full_masks_once_and_have_a_limit() {
+fn mask_lists_normalize_deduplicate_and_limit_entries() {
     let (mut room, _, op, _, channel) = lounge();
     let done = changes(room.mode(op, channel, vec![list(ListKind::Ban, "Troll", true)]));
     assert_eq!(done, [list(ListKind::Ban, "Troll!*@*", true)]);
@@ -208,8 +209,8 @@ fn lists_hold_full_masks_once_and_have_a_limit() {
     assert_eq!(refused(room.mode(op, channel, vec![list(ListKind::Ban, "tROLL", false)])), Refusal::NoChange);
 }
 
-/// Each row has the modes, whether an operator invited the guest, the key that it gives, and the
-/// refusal.
+/// Each row lists the channel modes, whether an operator invited the guest, the key that the guest supplies,
+/// and the expected rejection.
 #[test]
 fn joining_follows_modes_and_invitations() {
     let key = |key: &str| ModeChange::Key { key: Some(key.into()) };
@@ -326,7 +327,7 @@ fn a_declared_topic_is_set_when_its_text_changes() {
 }
 
 #[test]
-fn members_are_told_of_a_declared_topic() {
+fn members_are_notified_of_a_declared_topic() {
     let (mut room, node, _, _, lounge) = lounge();
     room.settings(node, &declaring(1, &[("#lounge", "new"), ("#quiet", "")]));
     let last = room.outcomes[&ShardId(1)].last().unwrap().clone();
@@ -337,7 +338,7 @@ fn members_are_told_of_a_declared_topic() {
 }
 
 #[test]
-fn an_undeclared_channel_ends_when_it_is_empty() {
+fn an_undeclared_channel_is_deleted_when_it_is_empty() {
     let (mut room, node, op, _, lounge) = lounge();
     room.settings(node, &declaring(1, &[("#lounge", ""), ("#empty", "")]));
     room.settings(node, &declaring(2, &[]));
@@ -348,7 +349,7 @@ fn an_undeclared_channel_ends_when_it_is_empty() {
 }
 
 #[test]
-fn a_forgotten_user_is_gone_and_stays_gone() {
+fn a_late_proposal_does_not_restore_a_forgotten_user() {
     let (mut room, node, op, guest, channel) = lounge();
     room.join(guest, "#lounge");
     let late = room.proposal(
@@ -378,7 +379,7 @@ fn a_forgotten_user_is_gone_and_stays_gone() {
 }
 
 #[test]
-fn a_pruned_user_is_refused_by_the_directory_position() {
+fn a_proposal_of_a_pruned_user_is_rejected_by_its_directory_position() {
     let (mut room, node) = Room::small();
     let ghost = room.open(node, "ghost");
     room.join(ghost, "#a");
@@ -387,15 +388,15 @@ fn a_pruned_user_is_refused_by_the_directory_position() {
         let prefix = room.prefix(client);
         Command::Channel(ChannelCommand::Join { name: name.into(), key: None, prefix, real_name: "".into() })
     };
-    // A node that has not proposed anything here yet has a late proposal of the user.
+    // The user's delayed proposal comes from a node that has not proposed anything to this shard yet.
     let command = join(&room, ghost, "#a");
     let late = room.proposal(silent, ShardId(1), Some(ghost), command);
     expect_event(room.close(ghost));
-    room.sweep(node);
+    room.release_closing_users(node);
     for n in 0..chat_state::channels::MAX_FORGOTTEN_USERS + 10 {
         let passer = room.open(node, &format!("n{n}"));
         expect_event(room.close(passer));
-        room.sweep(node);
+        room.release_closing_users(node);
     }
     assert!(
         room.one().forgotten(ghost.user).is_none(),
@@ -414,11 +415,11 @@ fn forgotten_users_are_kept_while_a_node_lags() {
     room.join(someone, "#a");
     let ghost = room.open(node, "ghost");
     expect_event(room.close(ghost));
-    room.sweep(node);
+    room.release_closing_users(node);
     for n in 0..chat_state::channels::MAX_FORGOTTEN_USERS + 10 {
         let passer = room.open(node, &format!("n{n}"));
         expect_event(room.close(passer));
-        room.sweep(node);
+        room.release_closing_users(node);
     }
     assert!(
         room.one().forgotten(ghost.user).is_some(),
@@ -427,11 +428,11 @@ fn forgotten_users_are_kept_while_a_node_lags() {
     expect_event(room.propose_as_node(node, ShardId(1), Command::Common(CommonCommand::DropNode(lagging))));
     let passer = room.open(node, "last");
     expect_event(room.close(passer));
-    room.sweep(node);
+    room.release_closing_users(node);
     assert!(room.one().forgotten(ghost.user).is_none(), "the incarnation of that node has ended");
 }
 
-/// A node without clients here makes a proposal now and then, and that is enough.
+/// A node without clients in the shard only needs to make an occasional proposal for pruning to proceed.
 #[test]
 fn a_proposal_of_a_silent_node_prunes_forgotten_users() {
     let (mut room, node) = Room::small();
@@ -441,12 +442,12 @@ fn a_proposal_of_a_silent_node_prunes_forgotten_users() {
     assert_eq!(refused(room.propose_as_node(silent, ShardId(1), first)), Refusal::NoChange);
     let ghost = room.open(node, "ghost");
     expect_event(room.close(ghost));
-    room.sweep(node);
+    room.release_closing_users(node);
     let mut asked = 0;
     for n in 0..2 * chat_state::channels::MAX_FORGOTTEN_USERS {
         let passer = room.open(node, &format!("n{n}"));
         expect_event(room.close(passer));
-        room.sweep(node);
+        room.release_closing_users(node);
         assert!(!room.one().needs_proposal_from(node), "it has just made a proposal");
         if room.one().needs_proposal_from(silent) {
             asked += 1;
@@ -460,7 +461,7 @@ fn a_proposal_of_a_silent_node_prunes_forgotten_users() {
 }
 
 #[test]
-fn a_shard_refuses_generations_below_the_highest_it_saw() {
+fn a_shard_rejects_stale_session_generations() {
     let (mut room, _, op, guest, channel) = lounge();
     room.join(guest, "#lounge");
     let moved = ClientSession { generation: Generation(2), ..op };
@@ -471,7 +472,7 @@ fn a_shard_refuses_generations_below_the_highest_it_saw() {
 }
 
 #[test]
-fn channel_shards_keep_the_order_of_node_streams() {
+fn channel_shards_apply_each_nodes_proposals_in_order() {
     let (mut room, node, op, _, channel) = lounge();
     let message = |room: &Room, text: &str| {
         let message = room.message(op, chat_state::command::MessageKind::Privmsg, text, None);

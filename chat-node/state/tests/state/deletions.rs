@@ -1,4 +1,5 @@
-//! The grace period: what vanishes from the settings is whole if it returns in time, and deleted if it does not.
+//! Tests the deletion grace period. Data that is removed from the settings stays intact if the change is
+//! undone in time, and is deleted otherwise.
 
 use chat_state::{
     command::{
@@ -18,7 +19,7 @@ const HOUR_MS: u64 = 3_600_000;
 const ONE: ShardId = ShardId(1);
 
 struct Team {
-    stored: crate::room::history::Stored,
+    stored: crate::room::history::StoredMessages,
     room: Room,
     node: Incarnation,
     revision: u64,
@@ -28,12 +29,14 @@ impl Team {
     fn new() -> Self {
         let (mut room, node) = Room::small();
         room.raise_level(node);
-        let mut team = Self { stored: crate::room::history::Stored::default(), room, node, revision: 0 };
+        let mut team =
+            Self { stored: crate::room::history::StoredMessages::default(), room, node, revision: 0 };
         team.set(|_| {});
         team
     }
 
-    /// Applies settings that declare `#ops` and keep a year, after this change.
+    /// Applies new settings and restarts. The settings declare `#ops` and retain history for a year, unless
+    /// `change` overrides that.
     fn set(&mut self, change: impl FnOnce(&mut Settings)) {
         self.revision += 1;
         let mut settings = Settings {
@@ -47,13 +50,13 @@ impl Team {
         self.restart();
     }
 
-    /// Replaces the states by what their snapshots have.
+    /// Simulates a restart by restoring both state machines from their snapshots.
     fn restart(&mut self) {
         self.room.directory = Directory::restore(&self.room.directory.encode_state()).expect("valid");
         self.room.shards[0] = self.stored.restart(self.room.one());
     }
 
-    /// Time passes, with an entry in each shard every hour.
+    /// Advances the time by `ms`, committing an entry to each shard every hour.
     fn wait(&mut self, ms: u64) {
         for _ in 0..ms / HOUR_MS {
             self.room.now_ms += HOUR_MS;
@@ -67,7 +70,7 @@ impl Team {
         self.room.propose_as_node(self.node, shard, Command::Common(command))
     }
 
-    /// Whether the deletion is carried out.
+    /// Proposes the deletion of `subject`, and returns whether it was applied.
     fn delete(&mut self, subject: Subject, deadline: Deadline, is_confirmed: bool) -> bool {
         let shard = if matches!(subject, Subject::Account(_)) { DIRECTORY } else { ONE };
         let deletion = Deletion { subject, since_ms: deadline.since_ms, is_confirmed };
@@ -89,7 +92,7 @@ impl Team {
         Proof::PasswordSetAt(self.room.directory.account("olga").expect("an account").password_set_at)
     }
 
-    /// Olga signs in with this proof, remembers a device, and registers a channel.
+    /// Signs Olga in with `proof`, remembers her device, and registers a channel for her.
     fn settle_in(&mut self, proof: Proof) -> ClientSession {
         let olga = self.room.open(self.node, "somebody");
         expect_event(self.sign_in(olga, proof));
@@ -120,7 +123,7 @@ impl Team {
         self.stored.read(self.room.one().history_for(channel, client.user)).iter().map(text_of).collect()
     }
 
-    /// Ann writes in `#ops`.
+    /// Creates a fixture in which Ann has sent `texts` to `#ops`.
     fn with_history(texts: &[&str]) -> (Self, ClientSession, ChannelId) {
         let mut team = Self::new();
         let ann = team.room.open(team.node, "ann");
@@ -140,7 +143,7 @@ fn olga() -> Subject {
 }
 
 #[test]
-fn a_locked_account_admits_nobody_and_returns_whole() {
+fn a_locked_account_rejects_sign_ins_and_is_restored_intact() {
     let mut team = Team::new();
     team.manage(credentials(1));
     let (earlier, present) = (team.password_proof(), team.settle_in(team.password_proof()));
@@ -178,7 +181,7 @@ fn an_account_that_returns_with_another_password_loses_its_devices() {
 }
 
 #[test]
-fn a_locked_account_is_deleted_at_its_deadline_which_neither_a_clock_nor_a_shorter_period_brings_nearer() {
+fn neither_a_clock_jump_nor_a_shorter_period_deletes_a_locked_account_early() {
     let mut team = Team::new();
     team.manage(credentials(1));
     team.settle_in(team.password_proof());
@@ -202,7 +205,7 @@ fn a_locked_account_is_deleted_at_its_deadline_which_neither_a_clock_nor_a_short
 }
 
 #[test]
-fn an_account_whose_name_an_entry_takes_by_mistake_returns_whole() {
+fn an_account_displaced_by_a_managed_account_is_restored_intact() {
     let mut team = Team::new();
     let identity = || Proof::Identity(IdentityHash([7; 32]));
     let first = team.settle_in(identity());
@@ -223,7 +226,7 @@ fn an_account_whose_name_an_entry_takes_by_mistake_returns_whole() {
     expect_event(team.sign_in(again, Proof::Device(token(1))));
     assert_eq!(team.room.directory.former_users("olga").collect::<Vec<_>>(), [first.user]);
 
-    // The entry was right after all.
+    // This time the managed account is intended, so the deletion of the displaced account is confirmed.
     team.manage(credentials(1));
     assert_eq!(team.room.directory.account("olga").map(chat_state::directory::Account::id), Some(managed));
     assert!(team.delete(olga(), team.account_deadline(), true));
@@ -232,7 +235,7 @@ fn an_account_whose_name_an_entry_takes_by_mistake_returns_whole() {
 }
 
 #[test]
-fn an_undeclared_channel_keeps_its_history_from_strangers_and_returns_whole() {
+fn an_undeclared_channel_hides_its_history_from_new_members_and_is_restored_intact() {
     let (mut team, ann, ops) = Team::with_history(&["secret"]);
     team.set(|settings| settings.channels.clear());
     assert_eq!(team.read(ann, ops), ["secret"], "its members notice nothing");
@@ -269,14 +272,14 @@ fn an_undeclared_channel_loses_its_earlier_history_at_the_deadline() {
 }
 
 #[test]
-fn a_declared_channel_that_nobody_has_used_ends_at_once() {
+fn an_unused_channel_is_deleted_as_soon_as_it_is_undeclared() {
     let mut team = Team::new();
     team.set(|settings| settings.channels.clear());
     assert_eq!(team.room.one().channel_count(), 0);
 }
 
 #[test]
-fn lowered_limits_wait_and_are_forgotten_if_they_are_undone() {
+fn lowered_history_limits_are_deferred_and_can_be_undone() {
     let (mut team, ann, ops) = Team::with_history(&["1", "2"]);
     team.wait(2 * HOUR_MS);
     team.set(|settings| (settings.history_max_messages, settings.history_max_age_ms) = (1, HOUR_MS));
@@ -288,7 +291,7 @@ fn lowered_limits_wait_and_are_forgotten_if_they_are_undone() {
 }
 
 #[test]
-fn a_second_lowering_gets_a_whole_period() {
+fn lowering_a_limit_again_restarts_the_grace_period() {
     let (mut team, ann, ops) = Team::with_history(&["1", "2", "3"]);
     let deadline = |team: &Team| team.room.one().held_limits().expect("they wait").deadline;
     team.set(|settings| settings.history_max_messages = 2);
@@ -318,7 +321,7 @@ fn the_first_limits_of_a_new_room_apply_at_once_but_not_those_of_a_restored_one(
 }
 
 #[test]
-fn shedding_removes_the_oldest_of_the_excess_and_never_more() {
+fn shedding_removes_only_messages_above_the_pending_limit() {
     let long = "x".repeat(400);
     let (mut team, ann, ops) = Team::with_history(&vec![long.as_str(); 1_000]);
     assert_eq!(team.room.one().next_shedding_step(), None, "no limit waits");
@@ -336,7 +339,7 @@ fn shedding_removes_the_oldest_of_the_excess_and_never_more() {
 }
 
 #[test]
-fn a_deletion_that_begins_after_a_long_pause_has_its_whole_period_and_a_new_id() {
+fn a_deletion_scheduled_after_a_long_pause_gets_a_full_grace_period_and_a_new_id() {
     let mut team = Team::new();
     team.manage(credentials(1));
     team.settle_in(team.password_proof());

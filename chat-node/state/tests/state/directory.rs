@@ -1,4 +1,4 @@
-//! Rules of the directory.
+//! Tests the directory shard: nicks, sessions, resume tokens and node registration.
 
 use chat_state::{
     command::{Command, CommonCommand, DirectoryCommand, UserModes},
@@ -38,7 +38,7 @@ fn a_nick_has_one_owner_whatever_its_case() {
 }
 
 #[test]
-fn a_nick_change_tells_the_prefix_before_it() {
+fn a_nick_change_event_carries_the_old_prefix() {
     let (mut room, node) = Room::small();
     let alice = room.open(node, "alice");
     match &expect_event(nick(&mut room, alice, "anna")).kind {
@@ -94,7 +94,7 @@ fn the_settings_entry_decides_the_length_of_nicks() {
 }
 
 #[test]
-fn the_nick_of_a_closing_user_is_taken_until_every_shard_forgot_it() {
+fn the_nick_of_a_closing_user_is_reserved_until_every_shard_has_removed_the_user() {
     let mut room = Room::new(4);
     let node = room.register(1, 1);
     let alice = room.open(node, "alice");
@@ -114,7 +114,7 @@ fn the_nick_of_a_closing_user_is_taken_until_every_shard_forgot_it() {
         Refusal::Malformed,
         "one shard is missing"
     );
-    room.sweep(node);
+    room.release_closing_users(node);
     assert_eq!(room.directory.closing().count(), 0);
     room.open(node, "alice");
     assert_eq!(
@@ -126,7 +126,7 @@ fn the_nick_of_a_closing_user_is_taken_until_every_shard_forgot_it() {
 }
 
 #[test]
-fn a_user_that_cannot_resume_loses_its_nick_to_a_request() {
+fn a_disconnected_user_that_cannot_resume_loses_its_nick_to_a_new_client() {
     let (mut room, node) = Room::small();
     let ghost = room.open_with(node, "alice", None);
     let other = room.register(2, 1);
@@ -150,7 +150,7 @@ fn a_user_that_cannot_resume_loses_its_nick_to_a_request() {
         Refusal::NickInUse,
         "the nick is not released yet"
     );
-    room.sweep(other);
+    room.release_closing_users(other);
     room.open(other, "alice");
 }
 
@@ -218,7 +218,7 @@ fn a_resume_moves_the_session_and_the_old_connection_is_stale() {
 }
 
 #[test]
-fn an_expiry_names_the_generation_it_saw() {
+fn a_session_expires_only_at_its_current_generation() {
     let (mut room, node) = Room::small();
     let alice = room.open_with(node, "alice", Some(token(1)));
     let session = alice.session;
@@ -238,11 +238,12 @@ fn an_expiry_names_the_generation_it_saw() {
     assert!(room.directory.user(alice.user).is_none());
 }
 
-/// Each row has the tokens that are presented in turn, then those that are valid after that. For
-/// each presented token a new one is issued (2, 3, 4 …); `0` confirms the newest.
+/// Each row lists the tokens that the client presents, in order, and the tokens that are valid afterwards.
+///
+/// Presenting a token issues a new one (2, 3, 4, …). `0` stands for confirming the latest token.
 #[test]
-fn the_previous_token_is_good_until_the_new_one_arrived() {
-    let stories: [(&[u8], &[u8]); 6] = [
+fn the_previous_token_is_valid_until_the_new_one_is_used_or_confirmed() {
+    let cases: [(&[u8], &[u8]); 6] = [
         (&[], &[1]),
         (&[1], &[1, 2]),
         (&[1, 2], &[2, 3]),
@@ -250,7 +251,7 @@ fn the_previous_token_is_good_until_the_new_one_arrived() {
         (&[1, 0], &[2]),
         (&[1, 2, 0], &[3]),
     ];
-    for (shown, good) in stories {
+    for (shown, good) in cases {
         let (mut room, node) = Room::small();
         let alice = room.open_with(node, "alice", Some(token(1)));
         let mut next = 2;
@@ -277,7 +278,7 @@ fn the_previous_token_is_good_until_the_new_one_arrived() {
 }
 
 #[test]
-fn a_token_issued_over_tls_is_good_over_tls_only() {
+fn a_token_issued_over_tls_is_valid_only_over_tls() {
     let (mut room, node) = Room::small();
     expect_event(room.open_outcome(node, "alice", Some(token(1)), true));
     assert_eq!(refused(room.attach_outcome(node, token(1), token(2), false)), Refusal::InvalidToken);
@@ -359,7 +360,7 @@ fn away_real_name_and_modes() {
 }
 
 #[test]
-fn reach_only_grows_and_never_names_the_directory() {
+fn a_users_shard_set_only_grows_and_excludes_the_directory() {
     let (mut room, node) = Room::small();
     let alice = room.open(node, "alice");
     let reach = |shards| DirectoryCommand::Reach { shards };
@@ -448,7 +449,7 @@ fn channel_commands_are_malformed_in_the_directory() {
 }
 
 #[test]
-fn a_msgid_keeps_the_lineage_under_which_it_was_given() {
+fn a_position_keeps_the_lineage_in_which_it_was_assigned() {
     let (mut room, node) = Room::small();
     room.open(node, "a");
     let left = room.directory.position();
@@ -460,8 +461,8 @@ fn a_msgid_keeps_the_lineage_under_which_it_was_given() {
     assert_eq!(restored.lineage_at(left), Lineage(1));
 }
 
-/// The entry that began lineage 3 was lost with everything after it, and lineage 5 began in its
-/// place.
+/// The entry that started lineage 3 was lost along with all later entries, and lineage 5 started at the same
+/// position.
 #[test]
 fn a_lost_lineage_shares_the_history_before_the_next_one() {
     let (mut room, node) = Room::small();
@@ -499,8 +500,7 @@ fn sessions_over_the_detached_limit_end_with_their_connection() {
         }
         other => panic!("{other:?}"),
     }
-    // Sessions that are detached stay so, also after a restart. A session that resumes makes space
-    // for another.
+    // Detached sessions survive a restart. Resuming a session frees a slot for another.
     room.directory = Directory::restore(&room.directory.encode_state()).unwrap();
     assert_eq!(room.directory.detached_count(), 2);
     let session = room.directory.session(clients[0].session).unwrap();
@@ -508,8 +508,7 @@ fn sessions_over_the_detached_limit_end_with_their_connection() {
     let new = room.new_token();
     expect_event(room.attach_outcome(node, shown, new, false));
     assert!(matches!(detach(&mut room, clients[3]).kind, EventKind::Detached { .. }));
-    // The limit does not apply to clients that a node sends away, or when it dies: all of its sessions
-    // stay.
+    // The limit does not apply when a node drains its clients or fails: all its sessions are kept.
     let eve = room.open(node, "eve");
     let (session, generation, reason) = (eve.session, eve.generation, "Drained".to_owned());
     let sent = room.propose_to_directory(node, DirectoryCommand::SendAway { session, generation, reason });
@@ -519,7 +518,7 @@ fn sessions_over_the_detached_limit_end_with_their_connection() {
 }
 
 #[test]
-fn detached_sessions_are_counted_by_network_once_every_node_does_so() {
+fn detached_sessions_are_counted_per_network_after_the_feature_level_rises() {
     let (mut room, node) = Room::small();
     let bounds = Bounds { detached_per_address: 2, ..Bounds::default() };
     room.settings(node, &Settings { revision: 1, bounds, ..Settings::default() });

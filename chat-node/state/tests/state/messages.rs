@@ -42,7 +42,7 @@ fn send(
 }
 
 #[test]
-fn ctcp_is_refused_in_a_channel_with_no_ctcp() {
+fn ctcp_is_rejected_in_a_channel_with_the_no_ctcp_flag() {
     let (mut room, node, op, guest, channel) = lounge();
     room.join(guest, "#lounge");
     let none = || vec![ModeChange::Flag { flag: ChannelFlag::NoCtcp, set: true }];
@@ -66,8 +66,8 @@ fn ctcp_is_refused_in_a_channel_with_no_ctcp() {
     }
 }
 
-/// Each row has the modes, whether the guest is a member and with which prefix, and whether it may
-/// speak.
+/// Each row lists the channel modes, whether the guest is a member, the guest's rank, and whether the guest
+/// may speak.
 #[test]
 fn speaking_follows_modes_and_ranks() {
     let set = |flag, set| ModeChange::Flag { flag, set };
@@ -151,7 +151,7 @@ fn statusmsg_needs_membership() {
 }
 
 #[test]
-fn an_id_is_stored_once_and_answered_in_order() {
+fn a_message_id_is_stored_once_within_the_deduplication_window() {
     let (mut room, _, op, guest, channel) = lounge();
     let first = expect_event(room.send_to_channel(op, channel, "hello", Some(2000))).position;
     assert_eq!(
@@ -212,9 +212,9 @@ fn a_duplicate_is_recognised_after_nick_and_generation_changes() {
     let _ = node;
 }
 
-/// A receiver's line has at most 510 bytes, and a longer nick leaves fewer of them for the text.
+/// A delivered line has at most 510 bytes, so a longer nick leaves less space for the text.
 #[test]
-fn a_long_text_is_cut_to_fit_and_recognised_under_any_nick() {
+fn a_long_text_is_truncated_and_deduplicated_under_any_nick() {
     let (mut room, _, op, guest, channel) = lounge();
     let text = "é".repeat(245);
     let line = |room: &Room, target: &str| {
@@ -262,7 +262,7 @@ fn a_long_text_is_cut_to_fit_and_recognised_under_any_nick() {
 }
 
 #[test]
-fn a_refused_message_leaves_its_id_free() {
+fn a_rejected_message_does_not_use_up_its_id() {
     let (mut room, _, op, guest, channel) = lounge();
     assert_eq!(refused(room.send_to_channel(guest, channel, "hello", Some(1))), Refusal::CannotSend);
     room.join(guest, "#lounge");
@@ -270,7 +270,7 @@ fn a_refused_message_leaves_its_id_free() {
     let _ = op;
 }
 
-/// Two users with different home shards, in a room with four.
+/// Creates a room with four channel shards and two users whose home shards differ.
 fn far_apart() -> (Room, Incarnation, ClientSession, ClientSession) {
     let mut room = Room::new(4);
     let node = room.register(1, 1);
@@ -300,7 +300,7 @@ fn direct_messages_are_in_the_history_of_both_under_one_msgid() {
     expect_event(room.send_direct(bob, alice.user, "two", None));
     expect_event(room.send_direct(alice, bob.user, "three", None));
     assert_eq!(direct(&room, bob.user, alice.user), ["one", "three"], "not copied yet");
-    room.copy(node);
+    room.copy_direct_messages(node);
     assert_eq!(direct(&room, bob.user, alice.user), ["one", "two", "three"]);
     assert_eq!(direct(&room, alice.user, bob.user), ["one", "two", "three"]);
     let copied = direct_records(room.shard(home(&room, alice.user)), alice.user, bob.user);
@@ -347,7 +347,7 @@ fn copies_come_from_history_after_eviction() {
     room.now_ms += 1;
     let source = home(&room, bob.user);
     assert!(room.shard(source).replay_buffer().since(Position(0)).is_err());
-    room.copy(node);
+    room.copy_direct_messages(node);
     assert_eq!(direct(&room, alice.user, bob.user), ["one", "two"]);
 }
 
@@ -364,16 +364,16 @@ fn a_copy_for_the_wrong_shard_is_malformed() {
 }
 
 #[test]
-fn direct_history_ends_with_its_owners() {
+fn direct_history_is_deleted_when_its_owners_leave() {
     let (mut room, node, alice, bob) = far_apart();
     expect_event(room.send_direct(alice, bob.user, "one", None));
-    room.copy(node);
+    room.copy_direct_messages(node);
     expect_event(room.close(alice));
-    room.sweep(node);
+    room.release_closing_users(node);
     assert_eq!(direct(&room, bob.user, alice.user), ["one"], "bob still has it");
     assert!(direct_records(room.shard(home(&room, alice.user)), alice.user, bob.user).is_empty());
     expect_event(room.close(bob));
-    room.sweep(node);
+    room.release_closing_users(node);
     assert!(direct_records(room.shard(home(&room, bob.user)), bob.user, alice.user).is_empty());
     let next = room.open(node, "alice");
     assert_eq!(direct(&room, next.user, bob.user), [""; 0], "the next user with this nick sees none of it");
@@ -386,7 +386,7 @@ fn users_can_send_messages_to_themselves() {
     expect_event(room.send_direct(alice, alice.user, "note", None));
     assert_eq!(direct(&room, alice.user, alice.user), ["note"]);
     expect_event(room.close(alice));
-    room.sweep(node);
+    room.release_closing_users(node);
     assert!(direct_records(room.one(), alice.user, alice.user).is_empty());
 }
 
@@ -413,8 +413,8 @@ fn history_is_bounded_by_count_and_by_age() {
     assert_eq!(number, 6, "the numbering continues");
 }
 
-/// Sets small limits in bytes. A message in these tests takes about 190, and a large one 1,000
-/// more.
+/// Sets the history size limits, in bytes. A message in these tests takes about 190 bytes, and one from
+/// `send_large` takes 1,000 more.
 fn bounded(room: &mut Room, node: Incarnation, history_bytes: u64, history_bytes_per_shard: u64) {
     let revision = room.one().settings().revision + 1;
     let bounds = Bounds { history_bytes, history_bytes_per_shard, ..Bounds::default() };
@@ -449,7 +449,7 @@ fn history_is_bounded_by_bytes_tags_included() {
     assert_eq!(room.texts(channel), ["small 28", "small 29"], "a lower limit applies to existing messages");
 }
 
-/// Flooding a channel costs that channel its history, and no other.
+/// Flooding a channel evicts only that channel's history.
 #[test]
 fn the_largest_conversations_are_evicted_first() {
     let (mut room, node, op, guest, flooded) = lounge();
@@ -534,7 +534,7 @@ fn pages_of_a_direct_conversation_merge_originals_and_copies_of_the_same_time() 
         room.now_ms = now_ms + n / 4 * 100;
         expect_event(room.send_direct(from, to.user, &n.to_string(), None));
         room.now_ms -= 1;
-        room.copy(node);
+        room.copy_direct_messages(node);
     }
     for _ in ["before the level rises", "and after it"] {
         let shard = room.shard(home(&room, alice.user));

@@ -1,4 +1,4 @@
-//! Properties that hold in every scenario.
+//! Property tests: invariants that hold in every random scenario.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ fn reread(entry: &Entry) -> Entry {
     Entry::decode(&bytes).expect("an encoded entry can be decoded")
 }
 
-/// Applies the same entries on another replica, and calls `change` before each of them.
+/// Applies the leader's entries to a new replica and returns it. Calls `change` before each entry.
 fn follow(leader: &Room, mut change: impl FnMut(ShardId, usize, &mut Room)) -> Room {
     let mut replica = Room::new(leader.shard_count());
     for shard in all_shards(leader) {
@@ -71,7 +71,7 @@ proptest! {
         prop_assert!(bytes(&replica) == bytes(&scenario.room), "equal states have equal bytes");
     }
 
-    /// History is written in chunks: one at each of some earlier points, and the rest at the
+    /// History is written in chunks at several earlier points. The last chunk is written just before the
     /// restore.
     #[test]
     fn a_restart_from_a_snapshot_is_invisible(
@@ -146,10 +146,10 @@ proptest! {
         }
     }
 
-    /// Whoever has the nick of an account is signed in to it or was so before, or had the nick before
-    /// administrators or an identity provider created the account.
+    /// A user can hold an account's nick in only two cases. Either the user is or was signed in to the
+    /// account, or it had the nick before an administrator or identity provider created the account.
     #[test]
-    fn a_registered_nick_has_its_owner(steps in proptest::collection::vec(step(), 1..200)) {
+    fn a_registered_nick_is_held_only_by_its_owner(steps in proptest::collection::vec(step(), 1..200)) {
         let scenario = run_scenario(&steps);
         let mut signed_in = scenario.opened_signed_in;
         for event in events(&scenario.room, DIRECTORY) {
@@ -182,7 +182,7 @@ proptest! {
     }
 
     #[test]
-    fn nothing_happens_for_a_user_once_forgotten(steps in proptest::collection::vec(step(), 1..200)) {
+    fn a_forgotten_user_causes_no_more_events(steps in proptest::collection::vec(step(), 1..200)) {
         let room = run_scenario(&steps).room;
         for shard in all_shards(&room).skip(1) {
             let mut gone = BTreeSet::new();
@@ -221,7 +221,7 @@ proptest! {
     }
 
     #[test]
-    fn history_is_whole_and_within_its_bounds(steps in proptest::collection::vec(step(), 1..200)) {
+    fn history_has_no_gaps_and_stays_within_its_limits(steps in proptest::collection::vec(step(), 1..200)) {
         let room = run_scenario(&steps).room;
         for shard in &room.shards {
             let settings = shard.settings();
@@ -259,7 +259,7 @@ proptest! {
         }
     }
 
-    /// After the background job, the sender's home shard has the same messages as the recipient's.
+    /// After the copy job has run, the sender's home shard has the same direct messages as the recipient's.
     #[test]
     fn both_sides_of_a_conversation_are_equal(steps in proptest::collection::vec(step(), 1..150)) {
         let mut scenario = run_scenario(&steps);
@@ -286,26 +286,26 @@ proptest! {
     }
 
     #[test]
-    fn damaged_snapshots_are_refused_or_read_but_never_panic(
+    fn restoring_a_corrupt_snapshot_never_panics(
         steps in proptest::collection::vec(step(), 1..40),
         at in any::<prop::sample::Index>(),
         flip in 1..=255_u8,
     ) {
         let room = run_scenario(&steps).room;
         let mut bytes = room.directory.encode_state();
-        let place = at.index(bytes.len());
-        bytes[place] ^= flip;
+        let offset = at.index(bytes.len());
+        bytes[offset] ^= flip;
         let _ = Directory::restore(&bytes);
         let mut bytes = room.shards[0].encode_state();
         let history = early_chunks(&room.shards[0], Position(0));
-        let place = at.index(bytes.len());
-        bytes[place] ^= flip;
+        let offset = at.index(bytes.len());
+        bytes[offset] ^= flip;
         let _ = ChannelShard::restore(&bytes, history.iter().map(Vec::as_slice));
     }
 }
 
 #[test]
-fn a_snapshot_names_what_is_wrong_with_it() {
+fn restore_errors_identify_the_problem() {
     use chat_state::snapshot::RestoreError;
     let (mut room, node) = Room::small();
     let alice = room.open(node, "alice");

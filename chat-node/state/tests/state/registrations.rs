@@ -1,4 +1,4 @@
-//! Registered channels: whose they are, and how long they stay.
+//! Tests registered channels: their ownership and lifetime.
 
 use chat_state::{
     channels::ChannelShard,
@@ -15,7 +15,7 @@ fn register_account(room: &mut Room, client: ClientSession) -> AccountId {
     room.directory.account_of(client.user).expect("signed in").id()
 }
 
-/// A room in which Ann has registered a channel.
+/// Creates a room in which Ann has registered a channel.
 fn room_with_channel() -> (Room, Incarnation, ClientSession, AccountId, ChannelId) {
     let (mut room, node) = Room::small();
     room.raise_level(node);

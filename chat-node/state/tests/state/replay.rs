@@ -1,4 +1,4 @@
-//! A replay has the events that the client would have seen live.
+//! Tests that the replay on resume contains the events that the client would have received live.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +17,13 @@ use crate::{
     room::{ClientSession, Room, expect_event},
 };
 
-type Place = (ShardId, Position);
+type EventId = (ShardId, Position);
 
-fn places(replay: &Replay) -> Vec<Place> {
+fn event_ids(replay: &Replay) -> Vec<EventId> {
     replay.events.iter().map(|replayed| (replayed.shard, replayed.event.position)).collect()
 }
 
-/// A gap in a channel that still exists.
+/// Returns the expected replay gap for a channel that still exists.
 fn channel_gap(room: &Room, channel: ChannelId, oldest: Position) -> Gap {
     let known = room.shard(channel.shard).channel(channel).expect("the channel exists");
     Gap::Channel { channel, name: known.name.clone(), oldest }
@@ -36,12 +36,12 @@ fn positions(room: &Room) -> BTreeMap<ShardId, Position> {
         .collect()
 }
 
-/// Observes a room as clients that are always connected would.
+/// Records which events each user would receive if it were always connected.
 #[derive(Default)]
 struct Observer {
-    /// Every event in the order in which it happened, with the users who were shown it.
+    /// All events in order, each with its shard and the users who received it.
     shown: Vec<(ShardId, std::sync::Arc<Event>, BTreeSet<UserId>)>,
-    /// Forgotten users, each with those who have yet to see its QUIT.
+    /// Maps each user who was removed from its channels to the users who have yet to receive its QUIT.
     pending_quits: BTreeMap<UserId, BTreeSet<UserId>>,
 }
 
@@ -154,8 +154,8 @@ fn run_scenario(steps: &[Step], resume_window_ms: u64) -> Scenario {
 proptest! {
     #![proptest_config(config(128))]
 
-    /// Whenever the connection was lost, the replay has what the client would have seen live, in
-    /// that order.
+    /// Wherever the connection is lost, the replay contains the events that the client would have received
+    /// live, in the same order.
     #[test]
     fn a_replay_equals_what_was_shown_live(
         steps in proptest::collection::vec(step(), 1..150),
@@ -164,18 +164,18 @@ proptest! {
         let (room, observer, stops) = observe(&run_scenario(&steps, 1 << 40));
         let lost = lost.index(stops.len());
         for user in alive(&room) {
-            let expected: Vec<Place> = observer.shown[lost..]
+            let expected: Vec<EventId> = observer.shown[lost..]
                 .iter()
                 .filter(|(_, _, viewers)| viewers.contains(&user))
                 .map(|(shard, event, _)| (*shard, event.position))
                 .collect();
             let replay = replay(user, &room.directory, &room.shards, &stops[lost]);
-            prop_assert_eq!(places(&replay), expected, "user {}", user);
+            prop_assert_eq!(event_ids(&replay), expected, "user {}", user);
             prop_assert_eq!(replay.gaps, []);
         }
     }
 
-    /// A client that names only the streams from which it has seen an event.
+    /// The client reports positions only for the shards from which it has received an event.
     #[test]
     fn a_replay_from_the_last_seen_events_is_complete(
         steps in proptest::collection::vec(step(), 1..150),
@@ -190,20 +190,20 @@ proptest! {
                 .filter(is_shown)
                 .map(|(shard, event, _)| (*shard, event.position))
                 .collect();
-            let expected: BTreeSet<Place> = observer.shown[lost..]
+            let expected: BTreeSet<EventId> = observer.shown[lost..]
                 .iter()
                 .filter(is_shown)
                 .map(|(shard, event, _)| (*shard, event.position))
                 .collect();
             let replay = replay(user, &room.directory, &room.shards, &seen);
-            let got = places(&replay);
+            let got = event_ids(&replay);
             prop_assert_eq!(got.len(), expected.len(), "user {}", user);
             prop_assert_eq!(got.into_iter().collect::<BTreeSet<_>>(), expected);
         }
     }
 
-    /// With a short resume window, the replay has the events that are still in the replay buffer,
-    /// and reports gaps for the others and nothing else.
+    /// With a short resume window, the replay contains the events that are still buffered. It reports gaps
+    /// for evicted events, and no other gaps.
     #[test]
     fn a_gap_is_reported_where_events_are_missing(
         steps in proptest::collection::vec(step(), 1..200),
@@ -247,8 +247,8 @@ proptest! {
                     EventKind::Message { target: Target::User { .. }, .. } => {
                         missing_direct.insert(*shard);
                     }
-                    // The user may have sent this from outside, and then it is no gap in one of the
-                    // user's channels.
+                    // The user may have sent this message as a non-member, in which case it is not a gap in
+                    // one of the user's channels.
                     EventKind::Message { target: Target::Channel { channel, .. }, .. }
                         if event.actor == Some(user) =>
                     {
@@ -278,9 +278,9 @@ proptest! {
                     _ => {}
                 }
             }
-            let got: BTreeSet<Place> = places(&replay).into_iter().collect();
-            for place in &kept {
-                prop_assert!(got.contains(place), "user {user} missed {place:?}, which is in the replay buffer");
+            let got: BTreeSet<EventId> = event_ids(&replay).into_iter().collect();
+            for event_id in &kept {
+                prop_assert!(got.contains(event_id), "user {user} missed {event_id:?}, which is in the replay buffer");
             }
             let in_channel = |id: &ChannelId| {
                 room.shard(id.shard).channel(*id).is_some_and(|channel| channel.member(user).is_some())
@@ -296,14 +296,15 @@ proptest! {
             let forgotten_missing = observer.shown[lost..].iter().any(|(shard, event, _)| {
                 matches!(event.kind, EventKind::Forgotten { .. }) && event.position < oldest(*shard)
             });
-            // A message to some members of a channel counts as one that the user may have missed.
+            // A STATUSMSG to some of a channel's members counts as a message that the user may have missed.
             let missed_by_some = |channel: &ChannelId| {
                 observer.shown[lost..].iter().any(|(shard, event, _)| {
                     matches!(&event.kind, EventKind::Message { target: Target::Channel { channel: to, at_least: Some(_) }, .. } if to == channel)
                         && event.position < oldest(*shard)
                 })
             };
-            // Once users who left are gone, it is not known whether their names changed before.
+            // Once the directory has removed a user who left, it no longer knows whether that user's nick
+            // changed.
             let directory_behind = stops[lost][&ShardId::DIRECTORY].0 + 1 < oldest(ShardId::DIRECTORY).0;
             let leaver_gone = directory_behind
                 && observer.shown[lost..].iter().any(|(_, event, _)| match &event.kind {
@@ -370,26 +371,26 @@ fn the_order_of_the_log_overrides_the_clocks() {
     room.now_ms += 60_000;
     room.directory_request(bob, DirectoryCommand::Nick { nick: "rob".into() });
     room.now_ms -= 50_000;
-    // Stamped earlier, but its proposer had seen the new nick.
+    // The message has an earlier timestamp, but its node had already seen the new nick.
     room.send_to_channel(bob, channel, "after", None);
     assert_eq!(kinds(&room, alice.user, &seen), ["NICK", "PRIVMSG"]);
 }
 
 #[test]
-fn a_quit_is_shown_to_those_who_shared_a_channel() {
+fn a_quit_is_replayed_to_users_who_shared_a_channel() {
     let (mut room, alice, bob, channel) = two_in_lounge();
     let node = alice.node;
     let carol = room.open(node, "carol");
     let seen = positions(&room);
     room.send_to_channel(bob, channel, "bye", None);
     expect_event(room.close(bob));
-    room.sweep(node);
+    room.release_closing_users(node);
     assert_eq!(kinds(&room, alice.user, &seen), ["PRIVMSG", "QUIT"]);
     assert_eq!(kinds(&room, carol.user, &seen), [""; 0]);
 }
 
 #[test]
-fn a_quit_waits_for_the_last_lines_though_the_clocks_differ() {
+fn a_quit_is_replayed_after_earlier_messages_despite_clock_skew() {
     let (mut room, alice, bob, channel) = two_in_lounge();
     let seen = positions(&room);
     expect_event(room.close(bob));
@@ -397,12 +398,12 @@ fn a_quit_waits_for_the_last_lines_though_the_clocks_differ() {
     room.send_to_channel(alice, channel, "who else?", None);
     room.forget(alice.node, ShardId(1), bob.user);
     room.now_ms -= 50_000;
-    room.sweep_after_forgetting(alice.node, bob.user);
+    room.release_nick(alice.node, bob.user);
     assert_eq!(kinds(&room, alice.user, &seen), ["PRIVMSG", "QUIT"]);
 }
 
 #[test]
-fn changes_are_shown_of_those_who_were_there_then() {
+fn nick_changes_are_replayed_only_for_members_at_that_time() {
     let (mut room, alice, bob, channel) = two_in_lounge();
     let late = room.open(alice.node, "late");
     let seen = positions(&room);
@@ -416,7 +417,7 @@ fn changes_are_shown_of_those_who_were_there_then() {
 }
 
 #[test]
-fn a_missed_nick_is_a_gap_of_the_channels_shared() {
+fn an_evicted_nick_change_is_a_gap_in_shared_channels() {
     let (mut room, alice, bob, channel) = two_in_lounge();
     let quiet = room.join(alice, "#quiet");
     let seen = positions(&room);
@@ -436,12 +437,12 @@ fn a_quit_is_pending_after_the_user_was_forgotten() {
     expect_event(room.close(bob));
     room.forget(alice.node, ShardId(1), bob.user);
     let seen = positions(&room);
-    room.sweep_after_forgetting(alice.node, bob.user);
+    room.release_nick(alice.node, bob.user);
     assert_eq!(kinds(&room, alice.user, &seen), ["QUIT"]);
 }
 
-/// The client has passed the `Forgotten` event but not the QUIT, which was evicted. A user who did
-/// not share a channel with the one who left misses nothing.
+/// The client has received the `Forgotten` event but not the QUIT, which was evicted. A user who shared no
+/// channel with the departed user has no gap.
 #[test]
 fn an_evicted_quit_is_a_gap() {
     let (mut room, alice, bob, channel) = two_in_lounge();
@@ -451,7 +452,7 @@ fn an_evicted_quit_is_a_gap() {
     expect_event(room.close(bob));
     room.forget(alice.node, ShardId(1), bob.user);
     let seen = positions(&room);
-    room.sweep_after_forgetting(alice.node, bob.user);
+    room.release_nick(alice.node, bob.user);
     let seen_all = positions(&room);
     room.now_ms += 400_000;
     room.open(alice.node, "passer");
@@ -486,7 +487,7 @@ fn statusmsg_is_replayed_to_former_operators() {
 }
 
 #[test]
-fn a_quiet_client_has_no_gap_though_the_window_moved_on() {
+fn a_client_in_quiet_channels_has_no_gap_after_other_events_are_evicted() {
     let (mut room, alice, bob, channel) = two_in_lounge();
     let quiet = room.join(bob, "#quiet");
     room.send_to_channel(bob, quiet, "hello?", None);
@@ -499,7 +500,7 @@ fn a_quiet_client_has_no_gap_though_the_window_moved_on() {
         room.send_to_channel(alice, channel, "busy", None);
         let passer = room.open(alice.node, "passer");
         room.close(passer);
-        room.sweep(alice.node);
+        room.release_closing_users(alice.node);
     }
     assert!(room.one().replay_buffer().oldest() > left[&ShardId(1)]);
     let after_leaving = replay(bob.user, &room.directory, &room.shards, &left);
@@ -525,9 +526,10 @@ fn a_restored_room_replays_the_same() {
     assert_eq!(before.events.len(), 3);
 }
 
-/// After the loss of a node, thousands resume at once, and nobody waits for longer than some seconds.
+/// Replays must be cheap: after a node fails, thousands of clients resume at once, and none should wait more
+/// than a few seconds.
 #[test]
-fn a_replay_reads_what_the_user_missed_however_much_others_said() {
+fn a_replay_reads_only_the_events_that_the_user_missed() {
     let (mut room, alice, bob, channel) = two_in_lounge();
     let other = room.join(bob, "#other");
     let seen = positions(&room);
@@ -543,7 +545,7 @@ fn a_replay_reads_what_the_user_missed_however_much_others_said() {
         (replay.events.len(), replay.read)
     };
     assert_eq!(missed(alice.user, &seen), (20, 20));
-    // A client that names no position also gets what happened since it came: two JOINs.
+    // A client that reports no position also gets the earlier events of its session: two JOINs.
     assert_eq!(missed(alice.user, &BTreeMap::new()), (22, 22));
     assert_eq!(missed(bob.user, &seen), (20_020, 20_020));
 }

@@ -1,4 +1,4 @@
-//! How many events a shard keeps for resumes, and for how long.
+//! Tests how many events a shard retains for resumes, and for how long.
 
 use chat_state::{
     command::{ChannelCommand, Command, CommonCommand, MessageKind, Target},
@@ -62,7 +62,7 @@ fn a_lower_budget_for_resumes_evicts_at_once_and_survives_a_restart() {
 }
 
 #[test]
-fn a_long_resume_window_keeps_no_expired_text_for_a_day() {
+fn a_long_resume_window_retains_expired_text_for_less_than_a_day() {
     const HOUR_MS: u64 = 3_600_000;
     let (mut room, node, op, channel) = lounge();
     room.raise_level(node);

@@ -1,4 +1,4 @@
-//! Restarts from a snapshot: clients would notice if it had lost something.
+//! Tests that restarting from a snapshot loses nothing that clients could notice.
 
 use chat_state::{
     channels::{ChannelShard, MAX_FORGOTTEN_USERS},
@@ -10,7 +10,7 @@ use crate::{
     room::{Room, expect_event, text_of},
 };
 
-/// The history chunks on a node's disk, and restarts from them.
+/// Simulates a node's disk, which stores history chunks for restarts.
 #[derive(Default)]
 struct Disk {
     chunks: Vec<Vec<u8>>,
@@ -71,7 +71,7 @@ fn a_restored_conversation_keeps_both_owners() {
     expect_event(room.send_direct(alice, bob.user, "one", None));
     Disk::default().restart(&mut room);
     expect_event(room.close(alice));
-    room.sweep(node);
+    room.release_closing_users(node);
     let history = direct_records(room.one(), bob.user, alice.user);
     assert_eq!(history.iter().map(text_of).collect::<Vec<_>>(), ["one"]);
 }
@@ -81,12 +81,12 @@ fn forgotten_users_are_pruned_after_a_restart() {
     let (mut room, node) = Room::small();
     let ghost = room.open(node, "ghost");
     expect_event(room.close(ghost));
-    room.sweep(node);
+    room.release_closing_users(node);
     Disk::default().restart(&mut room);
     for n in 0..MAX_FORGOTTEN_USERS {
         let passer = room.open(node, &format!("n{n}"));
         expect_event(room.close(passer));
-        room.sweep(node);
+        room.release_closing_users(node);
     }
     assert!(room.one().forgotten(ghost.user).is_none());
 }
@@ -107,13 +107,13 @@ fn direct_messages_are_still_copied() {
     expect_event(room.send_direct(alice, bob.user, "one", None));
     let source = usize::from(home(&room, bob.user).0) - 1;
     room.shards[source] = restarted(&room.shards[source]);
-    room.copy(node);
+    room.copy_direct_messages(node);
     let at_home = room.shard(home(&room, alice.user));
     assert_eq!(direct_records(at_home, alice.user, bob.user).len(), 1);
 }
 
 #[test]
-fn a_clock_that_jumped_is_still_doubted_after_a_restart() {
+fn a_clock_jump_does_not_expire_history_after_a_restart() {
     let (mut room, node) = Room::small();
     room.raise_level(node);
     let alice = room.open(node, "alice");
@@ -121,7 +121,7 @@ fn a_clock_that_jumped_is_still_doubted_after_a_restart() {
     expect_event(room.send_to_channel(alice, channel, "kept", None));
     room.now_ms += 8 * 86_400_000;
     room.join(alice, "#b");
-    let mut stored = crate::room::history::Stored::default();
+    let mut stored = crate::room::history::StoredMessages::default();
     room.shards[0] = stored.restart(room.one());
     room.join(alice, "#c");
     assert_eq!(stored.read([room.one().history(channel)]).iter().map(text_of).collect::<Vec<_>>(), ["kept"]);

@@ -1,5 +1,5 @@
-//! The number of node failures that a room tolerates: which proposal decides, and that a restart
-//! keeps it.
+//! Tests the setting for the number of tolerated node failures: which proposal wins, and that the value
+//! survives a restart.
 
 use chat_state::{
     command::{Command, CommonCommand, DirectoryCommand},
@@ -46,7 +46,7 @@ fn the_highest_revision_decides_then_the_node_that_started_last() {
 }
 
 #[test]
-fn a_restart_keeps_it() {
+fn the_tolerance_survives_a_restart() {
     let mut room = Room::new(1);
     let node = room.register(1, 1);
     let restored = |room: &Room| Directory::restore(&room.directory.encode_state()).expect("restored");
@@ -59,6 +59,6 @@ fn a_restart_keeps_it() {
     let after = restored(&room);
     assert_eq!(after.tolerance(), room.directory.tolerance());
     assert_eq!(after.encode_state(), room.directory.encode_state());
-    // Earlier programs read the states of earlier levels.
+    // A state of an earlier feature level has no tolerance, so that older releases can read it.
     assert_eq!(agreed(&Directory::restore(&before).expect("restored")), None);
 }

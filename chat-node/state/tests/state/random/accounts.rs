@@ -14,7 +14,7 @@ use chat_state::{
 
 use super::{ClientSession, KnownClient, NICKS, Scenario};
 
-/// Number of different steps.
+/// Number of account actions that `run_account_step` supports.
 pub const KINDS: u8 = 19;
 
 fn password(n: usize) -> PasswordKeys {
@@ -38,7 +38,8 @@ fn proof_of_provider(n: usize) -> Proof {
 }
 
 impl Scenario {
-    /// Does one of [`KINDS`] things as this client, to the account or the channel of this number.
+    /// Performs the action numbered `kind` (below [`ACTION_COUNT`]) as `client`. `n` selects the account or
+    /// channel.
     pub fn take_with_account(&mut self, client: ClientSession, kind: u8, n: usize) {
         let command = match kind {
             0 => DirectoryCommand::RegisterAccount { password: password(n) },
@@ -123,7 +124,8 @@ impl Scenario {
         }
     }
 
-    /// The background jobs of a node.
+    /// Runs the background jobs that remove expired offline users and drop the channel registrations of
+    /// deleted accounts.
     fn end_what_has_no_account(&mut self, client: ClientSession) {
         let absent: Vec<UserId> = self.room.directory.ended_absences(self.room.now_ms).collect();
         for user in absent {

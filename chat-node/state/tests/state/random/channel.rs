@@ -34,7 +34,7 @@ impl Scenario {
             return;
         };
         let Some(channel) = self.channel(channel) else { return };
-        if !self.room.reach(client, channel.shard) {
+        if !self.room.extend_reach(client, channel.shard) {
             return;
         }
         let other = |target: usize, scenario: &Self| {
@@ -68,8 +68,8 @@ impl Scenario {
                 self.room.request(client, channel.shard, command);
             }
             Step::Skip { .. } => {
-                // Skip a sequence number: the next message is refused because of the gap, then a
-                // late one fills it.
+                // Skip a sequence number. The next message is rejected because of the gap, which a delayed
+                // message then fills.
                 let stamp = self.room.next_stamp(client.node, channel.shard);
                 self.room.send_to_channel(client, channel, "after a gap", None);
                 let late = self.room.message(client, MessageKind::Privmsg, "late", None);
@@ -94,7 +94,7 @@ impl Scenario {
 
     fn send_direct(&mut self, client: ClientSession, target: ClientSession, id: Option<u64>, text: u8) {
         let shard = home_shard(target.user, self.room.shard_count());
-        if !self.room.reach(client, shard) {
+        if !self.room.extend_reach(client, shard) {
             return;
         }
         let (message, _) = message(&self.room, client, text, id, text);

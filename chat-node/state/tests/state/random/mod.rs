@@ -1,4 +1,4 @@
-//! Random scenarios in a small room: steps of its users, its nodes and their background jobs.
+//! Generates random scenarios in a small room, made of steps by users, nodes and background jobs.
 
 #![allow(unreachable_pub, reason = "it is written like a library")]
 
@@ -23,7 +23,7 @@ use proptest::prelude::*;
 pub use self::step::{Step, step};
 use super::room::{ClientSession, DIRECTORY, Room};
 
-/// The environment variable `PROPTEST_CASES` overrides the number of cases.
+/// Returns a proptest configuration that runs `cases` cases, unless `PROPTEST_CASES` overrides the number.
 pub fn config(cases: u32) -> ProptestConfig {
     let asked = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
     ProptestConfig { cases: asked.unwrap_or(cases), failure_persistence: None, ..ProptestConfig::default() }
@@ -32,17 +32,18 @@ pub fn config(cases: u32) -> ProptestConfig {
 pub const CHANNELS: [&str; 4] = ["#a", "#B", "#c", "#d"];
 pub const NICKS: [&str; 5] = ["ann", "BOB", "cy", "Ann", "dee"];
 
-/// A room, and every client that ever joined it, whether its session still exists or not.
+/// The state of a random scenario: a room and every client that has connected to it, including those whose
+/// sessions have ended.
 pub struct Scenario {
     pub room: Room,
     pub known_clients: Vec<KnownClient>,
-    /// Users who were opened with the nick of the account that they signed in to.
+    /// Users that signed in while connecting and took their account's nick, each with that nick in lowercase.
     pub opened_signed_in: BTreeSet<(UserId, String)>,
     nodes: [Incarnation; 2],
     nonce: u64,
     revision: u64,
-    /// Channels as they were last seen, including those that ended, because late proposals name
-    /// them.
+    /// The last known ID of each channel in `CHANNELS`. IDs of deleted channels are kept, because delayed
+    /// proposals refer to them.
     channels: [Option<ChannelId>; 4],
     last_sent: Option<(SessionId, ShardId, ChannelCommand)>,
     pub resume_window_ms: u64,
@@ -104,7 +105,7 @@ impl Scenario {
     }
 
     fn known_client(&self, n: usize) -> Option<KnownClient> {
-        // Count from the newest, so that most are still there.
+        // Count back from the most recent client, so that most steps pick one that is still connected.
         self.known_clients.iter().rev().nth(n).cloned()
     }
 
@@ -117,7 +118,7 @@ impl Scenario {
         self.channels[n]
     }
 
-    /// Registers nodes whose incarnation has ended, as real nodes do.
+    /// Registers each dropped node again under a new incarnation, as a real node would.
     fn revive(&mut self) {
         for n in 0..2 {
             if self.room.directory.node(self.nodes[n]).is_none() {
@@ -142,8 +143,8 @@ impl Scenario {
                 }
             }
             Step::Attach { client, previous, node } => self.attach(client, previous, node),
-            Step::Sweep => self.room.sweep(node),
-            Step::Copy => self.room.copy(node),
+            Step::Sweep => self.room.release_closing_users(node),
+            Step::Copy => self.room.copy_direct_messages(node),
             Step::Resend => self.resend(),
             Step::Settings { n } => self.set(n),
             Step::Restart { node } => {
@@ -170,7 +171,8 @@ impl Scenario {
                     .and_then(|log| Some(log.iter().rev().nth(back)?.proposals.clone()));
                 if let Some(proposals) = again {
                     self.room.apply(shard, proposals);
-                    // A proposal that came after a gap may be the next one now.
+                    // A repeated proposal that was rejected because of a sequence gap may have been accepted
+                    // this time.
                     self.room.resume_streams(shard);
                 }
             }
@@ -279,7 +281,7 @@ impl Scenario {
     }
 }
 
-/// Everything that replicas must agree on.
+/// Returns the encoded state and history of all shards, which must be identical on all replicas.
 pub fn bytes(room: &Room) -> Vec<Vec<u8>> {
     let mut all = vec![room.directory.encode_state()];
     for shard in &room.shards {

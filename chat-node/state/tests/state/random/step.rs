@@ -1,4 +1,4 @@
-//! The steps of random scenarios, and how often each occurs.
+//! The steps of random scenarios, and their relative frequencies.
 
 use proptest::prelude::*;
 
@@ -87,7 +87,7 @@ pub enum Step {
         id: Option<u64>,
         text: u8,
     },
-    /// Accounts and registered channels.
+    /// Performs an action on an account or a registered channel.
     Account {
         client: usize,
         kind: u8,

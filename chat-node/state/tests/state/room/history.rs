@@ -1,4 +1,4 @@
-//! Reading history, and what a node would store of it.
+//! Helpers that read history and simulate its storage on disk.
 
 use std::{collections::BTreeMap, convert::Infallible, ops::ControlFlow};
 
@@ -10,11 +10,12 @@ use chat_state::{
     ids::{PersonId, Position, UserId},
 };
 
-/// The messages that restarts have taken out of the memory of one shard.
+/// In-memory stand-in for a shard's history segments. It holds the messages that restarts have moved out of
+/// the shard's state.
 #[derive(Clone, Default)]
-pub struct Stored(BTreeMap<(ConversationKey, Position), Record>);
+pub struct StoredMessages(BTreeMap<(ConversationKey, Position), Record>);
 
-impl Segments for Stored {
+impl Segments for StoredMessages {
     type Error = Infallible;
 
     fn scan(&self, scan: &Scan, visit: &mut dyn FnMut(&Record) -> ControlFlow<()>) -> Result<(), Infallible> {
@@ -28,8 +29,8 @@ impl Segments for Stored {
     }
 }
 
-impl Stored {
-    /// The shard as a node restores it from a snapshot.
+impl StoredMessages {
+    /// Stores the shard's in-memory messages, and returns the shard as restored from a snapshot.
     pub fn restart(&mut self, shard: &ChannelShard) -> ChannelShard {
         self.0.extend(shard.snapshot().tail().map(|(key, record)| ((key, record.at), record.clone())));
         let chunks = early_chunks(shard, Position(0));
@@ -44,17 +45,17 @@ impl Stored {
 }
 
 pub fn restarted(shard: &ChannelShard) -> ChannelShard {
-    Stored::default().restart(shard)
+    StoredMessages::default().restart(shard)
 }
 
-/// For a shard that has all its messages in memory.
+/// Returns all messages of `parts`. Panics unless they are all in memory.
 pub fn records<'a>(parts: impl IntoIterator<Item = Part<'a>>) -> Vec<Record> {
     Query::new(parts, Page::Latest(None), usize::MAX, u32::MAX)
         .answer_from_memory()
         .expect("all are in memory")
 }
 
-/// The messages that a shard has between two guests.
+/// Returns the direct messages between two guests that `shard` holds for `owner`.
 pub fn direct_records(shard: &ChannelShard, owner: UserId, peer: UserId) -> Vec<Record> {
     let parts = shard.direct_conversations(PersonId::Guest(owner));
     records(parts.filter(|part| part.peer == PersonId::Guest(peer)).map(|part| part.messages))

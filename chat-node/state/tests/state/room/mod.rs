@@ -1,5 +1,5 @@
-//! A room without a network, for tests: the directory, its channel shards, and nodes that propose
-//! to them.
+//! A test room without networking: the directory shard, the channel shards, and helpers that propose commands
+//! as a node would.
 
 #![allow(
     dead_code,
@@ -34,17 +34,17 @@ pub struct Room {
     pub directory: Directory,
     pub shards: Vec<ChannelShard>,
     pub now_ms: u64,
-    /// Every entry, by shard.
+    /// All entries applied so far, by shard.
     pub log: BTreeMap<ShardId, Vec<Entry>>,
-    /// Every outcome, by shard.
+    /// The outcomes of all proposals so far, by shard.
     pub outcomes: BTreeMap<ShardId, Vec<Outcome>>,
     sequences: BTreeMap<(Incarnation, ShardId), u64>,
     tokens: u32,
-    /// Address of the clients that open sessions from now on.
+    /// The client address used for new sessions.
     pub host: String,
 }
 
-/// A client's session as its node knows it.
+/// The identifiers that a node holds for a client's session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientSession {
     pub user: UserId,
@@ -86,14 +86,14 @@ impl Room {
         }
     }
 
-    /// A room of one shard with one node.
+    /// Creates a room with one channel shard and one registered node.
     pub fn small() -> (Self, Incarnation) {
         let mut room = Self::new(1);
         let node = room.register(1, 1);
         (room, node)
     }
 
-    /// Raises every shard to the newest feature level.
+    /// Raises every shard to the latest feature level.
     pub fn raise_level(&mut self, node: Incarnation) {
         for shard in (0..=self.shard_count()).map(ShardId) {
             let raise = Command::Common(CommonCommand::RaiseLevel(FeatureLevel::SUPPORTED));
@@ -109,6 +109,7 @@ impl Room {
         &self.shards[usize::from(shard.0) - 1]
     }
 
+    /// Returns the first channel shard.
     pub fn one(&self) -> &ChannelShard {
         &self.shards[0]
     }
@@ -139,7 +140,7 @@ impl Room {
         Stamp { incarnation: node, sequence: *sequence }
     }
 
-    /// Continues the nodes' streams after the last proposals that the shard accepted.
+    /// Resets each node's sequence number for `shard` to that of the last proposal that the shard accepted.
     pub fn resume_streams(&mut self, shard: ShardId) {
         let producers = match shard {
             DIRECTORY => self.directory.producers(),
@@ -151,7 +152,7 @@ impl Room {
         }
     }
 
-    /// Makes the node's next proposal to this shard follow `sequence`.
+    /// Sets the node's last sequence number for `shard`, so that its next proposal uses `sequence + 1`.
     pub fn rewind_stamp(&mut self, node: Incarnation, shard: ShardId, sequence: u64) {
         self.sequences.insert((node, shard), sequence);
     }
@@ -173,7 +174,7 @@ impl Room {
         Proposal { producer, origin, directory_position: self.directory.position(), command }
     }
 
-    /// Makes a proposal of the node itself, as a background job does.
+    /// Proposes and applies a command that has no client, as a background job would.
     pub fn propose_as_node(&mut self, node: Incarnation, shard: ShardId, command: Command) -> Outcome {
         let proposal = self.proposal(node, shard, None, command);
         self.apply_one(shard, proposal)
@@ -244,7 +245,7 @@ impl Room {
         self.propose_to_directory(node, DirectoryCommand::Open(Box::new(open)))
     }
 
-    /// Opens a session that can resume.
+    /// Opens a resumable session.
     pub fn open(&mut self, node: Incarnation, nick: &str) -> ClientSession {
         let token = self.new_token();
         self.open_with(node, nick, Some(token))
@@ -274,9 +275,12 @@ impl Room {
         self.directory.prefix(client.user).cloned().unwrap_or_else(|| "gone!u@h".into())
     }
 
-    /// Adds the shard to the user's reach, which must precede the first proposal there. Returns
-    /// false if the user had closed before that.
-    pub fn reach(&mut self, client: ClientSession, shard: ShardId) -> bool {
+    /// Adds `shard` to the set of shards that the user may use, which must happen before the user's first
+    /// proposal there.
+    ///
+    /// Returns `false` if the shard is not in that set afterwards, for example because the user had already
+    /// left.
+    pub fn extend_reach(&mut self, client: ClientSession, shard: ShardId) -> bool {
         self.directory_request(client, DirectoryCommand::Reach { shards: vec![shard] });
         let closing = self.directory.closing_user(client.user).map(|closing| &closing.user);
         let user = self.directory.user(client.user).or(closing);
@@ -285,7 +289,7 @@ impl Room {
 
     pub fn join_with(&mut self, client: ClientSession, name: &str, key: Option<&str>) -> Outcome {
         let shard = channel_shard(&name.to_ascii_lowercase(), self.shard_count());
-        if !self.reach(client, shard) {
+        if !self.extend_reach(client, shard) {
             return Outcome::Refused(Refusal::StaleSession);
         }
         let prefix = self.prefix(client);
@@ -356,7 +360,7 @@ impl Room {
         id: Option<u64>,
     ) -> Outcome {
         let shard = home_shard(user, self.shard_count());
-        if !self.reach(client, shard) {
+        if !self.extend_reach(client, shard) {
             return Outcome::Refused(Refusal::StaleSession);
         }
         let message = self.message(client, MessageKind::Privmsg, text, id);
@@ -423,9 +427,9 @@ impl Room {
         self.propose_as_node(node, shard, Command::Channel(command))
     }
 
-    /// Runs the background job for closing users: all their shards forget them, then their nicks
-    /// are released.
-    pub fn sweep(&mut self, node: Incarnation) {
+    /// Runs the cleanup job for closing users: removes each user from all its channel shards, then releases
+    /// its nick.
+    pub fn release_closing_users(&mut self, node: Incarnation) {
         let closing: Vec<(UserId, Vec<ShardId>)> = self
             .directory
             .closing()
@@ -442,8 +446,9 @@ impl Room {
         }
     }
 
-    /// Runs the rest of [`Self::sweep`] for a user that every shard has forgotten.
-    pub fn sweep_after_forgetting(&mut self, node: Incarnation, user: UserId) {
+    /// Releases the nick of a user that every shard has already removed. This is the second half of
+    /// [`Self::release_closing_users`].
+    pub fn release_nick(&mut self, node: Incarnation, user: UserId) {
         let reach = self.directory.closing_user(user).expect("the user is closing").user.reach.clone();
         let at =
             |shard: ShardId| self.shard(shard).forgotten(user).expect("the shard has forgotten the user").at;
@@ -451,8 +456,8 @@ impl Room {
         self.propose_to_directory(node, DirectoryCommand::ReleaseNick { user, forgotten });
     }
 
-    /// Runs the background job that copies direct messages.
-    pub fn copy(&mut self, node: Incarnation) {
+    /// Runs the background job that copies direct messages to their senders' home shards.
+    pub fn copy_direct_messages(&mut self, node: Incarnation) {
         for dest in 1..=self.shard_count() {
             let dest = ShardId(dest);
             for source in 1..=self.shard_count() {
@@ -466,7 +471,7 @@ impl Room {
         }
     }
 
-    /// The members of a channel by nick, with their highest prefix.
+    /// Returns the sorted nicks of a channel's members, each with its highest rank prefix.
     pub fn names(&self, channel: ChannelId) -> Vec<String> {
         let channel = self.shard(channel.shard).channel(channel).expect("the channel exists");
         let mut names: Vec<String> = channel

@@ -1,4 +1,4 @@
-//! Tests a stream that three servers replicate.
+//! Tests a stream that is replicated across three NATS servers.
 
 use std::{
     sync::mpsc,
@@ -20,13 +20,13 @@ use tokio::runtime;
 
 use crate::{history::lineages, node, open};
 
-/// Three servers.
+/// A NATS cluster of three servers.
 struct Cluster {
     servers: TestServer,
 }
 
 fn options(servers: &TestServer, shards: u16) -> Options {
-    // A request to a leader that is gone gets no answer.
+    // Use a short timeout, because a request to a dead leader gets no response.
     Options { answer_within: Duration::from_secs(3), ..servers.options(shards) }
 }
 
@@ -38,7 +38,8 @@ impl StoreSetup for Cluster {
     }
 
     async fn open(&self, shards: u16) -> Result<Opened<JetStreamStore>, OpenError> {
-        // A node tries again too: servers with slow disks need longer to create the stream than a request waits.
+        // Retry, as a real node does: on slow disks, creating the stream takes longer than the request
+        // timeout.
         let deadline = Instant::now() + PATIENCE;
         loop {
             match JetStreamStore::open(options(&self.servers, shards)).await {
@@ -55,18 +56,19 @@ impl StoreSetup for Cluster {
     }
 }
 
-/// One server at a time: NATS may lose a stream when several are killed (nats-io/nats-server#6888).
+/// Kills only one server at a time, because NATS may lose a stream when several are killed
+/// (nats-io/nats-server#6888).
 #[test]
 fn requests_have_one_outcome_when_the_leader_is_killed() {
     store_tests::requests_have_one_outcome_on_all_nodes(Cluster::start(), 4, |cluster, _, _| {
         cluster.servers.wait_until_replicated();
-        // Returns once another server leads, while the nodes write.
+        // Returns once another server is the leader. The nodes keep writing in the meantime.
         cluster.servers.kill_leader();
         cluster.servers.run();
     });
 }
 
-/// For minutes the servers go on placing a third of the new consumers on one that was killed.
+/// For minutes after a server is killed, NATS still assigns a third of all new consumers to it.
 #[test]
 fn nodes_start_while_a_server_is_dead() {
     let mut servers = TestServer::start_cluster();
@@ -114,7 +116,7 @@ fn nodes_that_create_a_room_at_the_same_time_do_not_disturb_each_other() {
     });
     let leader = servers.pause_followers();
     servers.write_url(&format!("nats://{leader}"));
-    // Nobody's attempt is complete before the second one arrives.
+    // With the followers paused, the first attempt cannot complete before the second arrives.
     let (attempts, second) = mpsc::channel();
     std::thread::spawn(move || {
         let runtime = runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
@@ -151,7 +153,8 @@ fn a_stream_with_one_replica_begins_a_lineage_when_its_server_restarts() {
 #[test]
 fn nodes_leave_a_server_that_is_cut_off_from_its_cluster() {
     let mut servers = TestServer::start_cluster();
-    // Each connects to any of the servers, so it is all but certain that one is at the first.
+    // Each node connects to a random server, so with 12 nodes at least one almost certainly uses the first
+    // server.
     let start = |incarnation| node(options(&servers, 1), incarnation);
     let mut nodes: Vec<_> = (1..=12).map(start).collect();
     nodes[0].store_one();

@@ -1,4 +1,4 @@
-//! Tests what a person reads when something is configured wrongly.
+//! Tests the error messages for misconfigured servers, permissions and streams.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ const PUBLISH: [&str; 10] = [
 ];
 const SUBSCRIBE: [&str; 2] = ["_INBOX.>", "chatroom.lounge.alive"];
 
-/// The settings of a server with a user `chat` who has these permissions, and a user `admin`.
+/// Returns a server configuration with two users: `admin`, and `chat` with the given permissions.
 fn users(publish: &[&str], subscribe: &[&str]) -> String {
     format!(
         "authorization {{ users: [ {{ user: admin, password: admin }}, {{ user: chat, password: \"sesame&more\", \
@@ -54,7 +54,7 @@ fn a_user_with_the_documented_permissions_can_do_everything() {
 }
 
 #[test]
-fn a_missing_permission_is_named() {
+fn a_missing_permission_is_reported() {
     for missing in ["$JS.API.STREAM.CREATE.chatroom-lounge", "chatroom.lounge.>"] {
         let publish: Vec<_> = PUBLISH.into_iter().filter(|subject| *subject != missing).collect();
         let server = TestServer::start_with(&users(&publish, &SUBSCRIBE), Admin::Password);
@@ -94,14 +94,14 @@ fn an_account_without_jetstream_is_explained() {
 }
 
 #[test]
-fn a_server_with_a_small_message_limit_is_refused() {
+fn a_server_with_a_small_message_limit_is_rejected() {
     let server = TestServer::start_with("max_payload: 64KB", Admin::Anybody);
     let error = refusal(server.options(1));
     assert!(error.contains("at most 65536 bytes") && error.contains("Set max_payload: 1MB"), "{error}");
 }
 
 #[test]
-fn a_stream_that_could_lose_entries_is_refused() {
+fn a_stream_that_could_lose_entries_is_rejected() {
     let server = TestServer::start();
     drop(open(server.options(1)).unwrap_or_else(|error| panic!("{error}")));
     server.edit_stream(|config| config.max_age = Duration::from_secs(3_600));
@@ -116,7 +116,7 @@ fn a_stream_that_could_lose_entries_is_refused() {
 }
 
 #[test]
-fn a_room_with_another_number_of_shards_is_refused() {
+fn a_room_with_another_number_of_shards_is_rejected() {
     let server = TestServer::start();
     drop(open(server.options(1)).unwrap_or_else(|error| panic!("{error}")));
     let error = refusal(Options { shards: 7, ..server.options(1) });
@@ -126,7 +126,7 @@ fn a_room_with_another_number_of_shards_is_refused() {
 }
 
 #[test]
-fn flushes_are_as_the_url_states() {
+fn durability_follows_the_sync_interval_in_the_url() {
     let server = TestServer::start();
     let store = |url: &str| {
         server.write_url(url);

@@ -1,4 +1,4 @@
-//! Tests how nodes sign in, and that they notice new passwords and credentials files.
+//! Tests how nodes authenticate to NATS, and that they reload changed passwords and credentials files.
 
 use std::{cell::Cell, fmt::Write as _, net::SocketAddr, sync::mpsc, thread, time::Duration};
 
@@ -37,7 +37,7 @@ fn a_changed_password_is_reloaded() {
     node.store_one();
 }
 
-/// The server's report about its connections.
+/// Returns the server's connection list from its monitoring endpoint.
 fn connections(monitoring: SocketAddr) -> String {
     harness::admin::Admin::at(monitoring).within(PATIENCE).get("/connz?auth=1").expect("a report")
 }
@@ -69,7 +69,7 @@ fn a_token_signs_in() {
     node(server.options(1), 1).store_one();
 }
 
-/// Encodes like JSON web tokens, whose alphabet has no padding.
+/// Encodes `bytes` as unpadded base64url, as used in JWTs.
 fn base64(bytes: &[u8]) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let mut text = String::new();
@@ -83,7 +83,7 @@ fn base64(bytes: &[u8]) -> String {
     text
 }
 
-/// Signs a statement about a subject, in the format of NATS.
+/// Returns a NATS JWT about `subject`, signed by `issuer`.
 fn token(issuer: &KeyPair, subject: &KeyPair, issued_at: u64, nats: &Value) -> String {
     let header = json!({"typ": "JWT", "alg": "ed25519-nkey"});
     let claims = json!({
@@ -97,8 +97,10 @@ fn token(issuer: &KeyPair, subject: &KeyPair, issued_at: u64, nats: &Value) -> S
     token
 }
 
-/// Returns the settings of a server with a new operator of this account, and the credentials file of a
-/// new user. Users that were created before this time are refused.
+/// Creates a NATS operator for `account` and a user. Returns the server configuration and the user's
+/// credentials file.
+///
+/// The configuration revokes all users issued before `time`.
 fn operator(account: &KeyPair, time: u64) -> (String, String) {
     let (operator, user) = (KeyPair::new(KeyPairType::Operator), KeyPair::new(KeyPairType::User));
     // The system account may not have JetStream.
@@ -173,7 +175,7 @@ fn a_url_that_changes_while_the_node_connects_is_used() {
             return nobody;
         }
         replace_file(url_file.clone(), &url);
-        // Some heartbeats, each of which reads the file.
+        // Wait for several heartbeats, each of which rereads the URL file.
         thread::sleep(Duration::from_millis(700));
         let _ = connecting.send(());
         address

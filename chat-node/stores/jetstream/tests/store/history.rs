@@ -1,4 +1,4 @@
-//! Tests what nodes make of a stream whose history changed.
+//! Tests how nodes react when the stream is restored from a backup or deleted, and how they elect a leader.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,8 @@ use fixtures::{
 
 use crate::node;
 
-/// The lineages that begin in the log, from its oldest entry on.
+/// Returns the lineages that start in the node's log, oldest first. A new lineage starts when entries may
+/// have been lost.
 pub(crate) fn lineages(node: &Node<chat_jetstream::JetStreamStore>) -> Vec<Lineage> {
     let mut subscriber = node.log.subscribe(BTreeMap::new()).expect("from the oldest on");
     let last = node.log.status().shards[&SHARD].last;
@@ -40,7 +41,7 @@ pub(crate) fn lineages(node: &Node<chat_jetstream::JetStreamStore>) -> Vec<Linea
 }
 
 #[test]
-fn a_restored_stream_begins_a_lineage_and_ends_the_nodes_that_read_more() {
+fn a_restored_stream_starts_a_lineage_and_stops_nodes_that_are_ahead() {
     let mut server = TestServer::start();
     let mut first = node(server.options(1), 1);
     first.store_one();
@@ -61,7 +62,7 @@ fn a_restored_stream_begins_a_lineage_and_ends_the_nodes_that_read_more() {
 }
 
 #[test]
-fn a_deleted_stream_ends_the_node() {
+fn a_deleted_stream_stops_the_node() {
     let server = TestServer::start();
     let mut node = node(server.options(1), 1);
     node.store_one();

@@ -1,4 +1,4 @@
-//! Tests nodes whose consumer is on a server that is behind the leader of the stream.
+//! Tests nodes whose consumer runs on a server that lags behind the stream leader.
 
 use std::time::Duration;
 

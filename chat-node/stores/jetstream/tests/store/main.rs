@@ -1,4 +1,4 @@
-//! Tests the log on real servers.
+//! Tests the JetStream log against real NATS servers.
 
 mod cluster;
 mod configuration;
@@ -17,7 +17,7 @@ use fixtures::store_tests::{self, Node, block_on};
 use tokio::runtime::Runtime;
 
 #[test]
-fn passes_the_tests_of_every_store() {
+fn passes_the_shared_store_tests() {
     store_tests::run_all::<TestServer>();
 }
 
@@ -30,7 +30,7 @@ fn node(options: Options, incarnation: u64) -> Node<JetStreamStore> {
     Node::on(opened, incarnation, Duration::from_millis(100))
 }
 
-/// Why the log cannot be opened.
+/// Returns the error message from opening the log. Panics if the log opens.
 fn refusal(options: Options) -> String {
     open(options).err().expect("refused").to_string()
 }

@@ -1,5 +1,7 @@
-//! A relay between a node and a server, which shows the node a cluster whose servers are not equally
-//! far. A real one is so only while a server catches up, and places consumers at random.
+//! A proxy between a node and a NATS server that simulates a cluster with lagging servers.
+//!
+//! A real cluster is unsuitable for these tests: it lags only while a server catches up, and it places
+//! consumers at random.
 
 use std::{
     collections::BTreeSet,
@@ -17,14 +19,14 @@ pub(crate) struct Relay {
     lag: Arc<Mutex<Lag>>,
 }
 
-/// Messages that the servers of consumers lack.
+/// The simulated lag of the servers that host consumers.
 #[derive(Default)]
 struct Lag {
-    /// Messages that only the stream's leader has.
+    /// Number of messages that only the stream leader has.
     missing: u64,
-    /// The names of all consumers that have delivered something.
+    /// Names of all consumers that have delivered a message.
     consumers: BTreeSet<String>,
-    /// The names of consumers that deliver nothing more.
+    /// Names of the consumers whose messages the relay drops.
     stuck: BTreeSet<String>,
 }
 
@@ -37,18 +39,18 @@ impl Relay {
         Self { address, lag }
     }
 
-    /// Options of a node that connects through this relay.
+    /// Returns the options for a node that connects through this relay.
     pub(crate) fn options(&self, server: &TestServer, shards: u16) -> Options {
         let url = server.write("relay", &format!("nats://{}\n", self.address));
         Options { files: CredentialFiles { url, ca: None }, ..server.options(shards) }
     }
 
-    /// From now on the stream's leader reports so many messages more than consumers deliver.
+    /// Makes the stream leader appear to be `messages` ahead of what consumers deliver.
     pub(crate) fn lag_by(&self, messages: u64) {
         self.lag.lock().expect("no thread panics").missing = messages;
     }
 
-    /// The present consumers deliver nothing more, but send their idle heartbeats.
+    /// Drops all further messages of the existing consumers. Their idle heartbeats still get through.
     pub(crate) fn stop_consumers(&self) {
         let mut lag = self.lag.lock().expect("no thread panics");
         let consumers = lag.consumers.clone();
@@ -57,7 +59,9 @@ impl Relay {
     }
 }
 
-/// Passes on what a server sends: lines, of which `MSG` and `HMSG` end with the size of a payload.
+/// Forwards the server's output to the client, applying `lag`.
+///
+/// The NATS protocol is line-based. `MSG` and `HMSG` lines end with the size of the payload that follows.
 fn pass_on(mut server: impl BufRead, mut client: &TcpStream, lag: &Mutex<Lag>) -> io::Result<()> {
     loop {
         let mut line = String::new();
@@ -73,7 +77,7 @@ fn pass_on(mut server: impl BufRead, mut client: &TcpStream, lag: &Mutex<Lag>) -
         let mut payload = vec![0; size + "\r\n".len()];
         server.read_exact(&mut payload)?;
         let mut lag = lag.lock().expect("no thread panics");
-        // What a consumer delivers can be acknowledged to `$JS.ACK.stream.consumer.…`.
+        // A message from a consumer has the reply subject `$JS.ACK.<stream>.<consumer>.…`.
         let acknowledged = tokens.iter().find_map(|token| token.strip_prefix("$JS.ACK."));
         if let Some(consumer) = acknowledged.and_then(|subject| subject.split('.').nth(1)) {
             lag.consumers.insert(consumer.to_owned());
@@ -91,7 +95,7 @@ fn pass_on(mut server: impl BufRead, mut client: &TcpStream, lag: &Mutex<Lag>) -
     }
 }
 
-/// Changes the description of a stream; `None` if this is none.
+/// Adds `messages` to `last_seq` in a stream info response. Returns `None` for any other payload.
 fn add_to_last_sequence(payload: &[u8], messages: u64) -> Option<Vec<u8>> {
     const FIELD: &str = "\"last_seq\":";
     let (before, after) = std::str::from_utf8(payload).ok()?.split_once(FIELD)?;

@@ -1,4 +1,4 @@
-//! Tests snapshots and the space that they make.
+//! Tests storing snapshots, and reclaiming stream space after them.
 
 use std::{
     sync::Arc,
@@ -62,7 +62,7 @@ fn the_largest_request_fits_into_a_message() {
         panic!("another kind of request")
     };
     let message = Arc::make_mut(message);
-    // Counted with 128 bytes besides its text and prefix.
+    // A request's size is counted as its text and prefix plus 128 bytes.
     message.text = "x".repeat((1 << 20) - 128 - message.prefix.len());
     node.log.append(node.subscriber.id(), SHARD, vec![largest]).expect("space in the queue");
     read_until(&mut node.subscriber, "the request is stored", |delivery| match delivery {
@@ -72,7 +72,7 @@ fn the_largest_request_fits_into_a_message() {
 }
 
 #[test]
-fn snapshots_make_space_in_a_full_stream() {
+fn snapshots_free_space_in_a_full_stream() {
     let server = TestServer::start();
     let mut node = node(server.options(1), 1);
     server.edit_stream(|config| config.max_bytes = 4 << 20);

@@ -10,7 +10,8 @@ use fixtures::{Authority, Pair, StoreServer};
 
 use crate::{node, refusal};
 
-/// Writes a certificate, and returns the settings of a server with it. The test itself connects without TLS.
+/// Writes the certificate and key files, and returns a server configuration that uses them. It also allows
+/// plaintext, which the test's own connection uses.
 fn settings(server: &TestServer, pair: &Pair) -> String {
     let (certificate, key) = (server.write("certificate", &pair.certificate), server.write("key", &pair.key));
     format!("tls {{ cert_file: {certificate:?}, key_file: {key:?} }}\nallow_non_tls: true")
@@ -35,7 +36,7 @@ fn options(server: &TestServer, ca: &str) -> Options {
 }
 
 #[test]
-fn untrusted_servers_are_refused_with_a_reason() {
+fn untrusted_servers_are_rejected_with_a_reason() {
     let (ours, theirs) = (Authority::default(), Authority::default());
     let mut server = start(&ours);
     let refused = |options: Options, reason: &str| {
@@ -78,7 +79,7 @@ fn the_ca_can_be_rotated_without_a_restart_of_the_node() {
     node.store_one();
     renew(&mut server, &old);
     node.store_one();
-    // Nodes do not write to a server that they do not trust yet, and no node ends because of it.
+    // A node does not write to a server that it does not trust yet, but it keeps running.
     renew(&mut server, &new);
     node.wait_until_read_only(Some(Reason::StoreUnreachable));
     server.write("ca", &format!("{}{}", old.certificate, new.certificate));

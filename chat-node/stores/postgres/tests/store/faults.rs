@@ -1,4 +1,5 @@
-//! Tests what the settings of a server mean for the log, and what happens when something changes.
+//! Tests how server settings affect durability, and how nodes handle failovers, restores and
+//! misconfiguration.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use fixtures::{PATIENCE, StoreServer, store_tests::SHARD, until};
 
 use crate::{is_refused, node, open};
 
-/// Settings of a primary that standbys can follow.
+/// Server settings that allow standbys to replicate from a primary.
 const PRIMARY: [&str; 2] = ["wal_level=replica", "max_wal_senders=5"];
 
 fn promise(server: &TestServer) -> (Durability, String) {
@@ -20,13 +21,13 @@ fn promise(server: &TestServer) -> (Durability, String) {
 }
 
 #[test]
-fn the_promise_follows_the_settings() {
+fn durability_follows_the_server_settings() {
     let server = TestServer::start();
     assert_eq!(promise(&server), (Durability::LocalFsync, String::new()));
     let node = node(server.options(1), 1);
     server.execute("ALTER SYSTEM SET synchronous_commit = off");
     server.execute("SELECT pg_reload_conf()");
-    // A running node notices it with its next heartbeats.
+    // A running node detects the change within a few heartbeats.
     until("the node promises less", || node.log.durability() == Durability::BestEffort);
     let caveat = node.log.durability_caveat().expect("a caveat");
     assert!(caveat.ends_with("set synchronous_commit to on"), "{caveat}");
@@ -78,7 +79,7 @@ fn a_missing_standby_does_not_exhaust_the_connections() {
     let mut refused = 0;
     let (mut most, began) = (0, Instant::now());
     while began.elapsed() < Duration::from_secs(12) {
-        // A node that starts now does not get further either.
+        // A node that starts in this state cannot make progress either.
         refused += usize::from(open(options.clone()).is_err());
         most = most.max(server.execute(used)[0].parse::<u32>().expect("a number"));
     }
@@ -98,7 +99,7 @@ fn a_missing_standby_does_not_exhaust_the_connections() {
 }
 
 #[test]
-fn a_promotion_that_lost_messages_ends_the_nodes_that_had_them() {
+fn a_promotion_that_loses_messages_stops_the_nodes_that_had_them() {
     let mut primary = TestServer::start_with(&PRIMARY);
     let standby = primary.standby("second");
     let both = format!("postgresql://chat:sesame@{},{}/chat", primary.address(), standby.address());
@@ -109,7 +110,7 @@ fn a_promotion_that_lost_messages_ends_the_nodes_that_had_them() {
     until("the standby has the first message", || {
         standby.execute(&format!("SELECT pg_last_wal_replay_lsn() >= '{written}'")) == ["t"]
     });
-    // From here on, it receives nothing.
+    // Stop replication to the standby.
     standby.execute("ALTER SYSTEM SET primary_conninfo = ''");
     standby.execute("SELECT pg_reload_conf()");
     until("the standby is cut off", || primary.execute("SELECT pid FROM pg_stat_replication").is_empty());
@@ -121,14 +122,14 @@ fn a_promotion_that_lost_messages_ends_the_nodes_that_had_them() {
 }
 
 #[test]
-fn a_room_stays_read_only_while_its_entries_have_no_space() {
+fn a_room_stays_read_only_while_the_entries_table_is_full() {
     stays_read_only_without_space(&TestServer::start());
 }
 
 pub(crate) fn stays_read_only_without_space(server: &TestServer) {
     let mut node = node(server.options(1), 1);
     node.store_one();
-    // Vacuumed space serves only the table that it is in, so others may still have some.
+    // Space freed by vacuum is reusable only within its table, so other tables may still accept writes.
     server.execute(
         "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'no space left on device' USING \
          ERRCODE = 'disk_full'; END $$; CREATE TRIGGER full_disk BEFORE INSERT ON chatroom_lounge.entries EXECUTE \
@@ -156,7 +157,7 @@ fn a_restored_backup_is_noticed_while_nodes_run() {
     let server = TestServer::start();
     let mut node = node(server.options(1), 1);
     node.store_one();
-    // As a restore into the running server leaves it: the same rows in new tables.
+    // Simulate a restore into the running server, which replaces the contents of the tables.
     server.execute(
         "BEGIN; CREATE TABLE chatroom_lounge.old AS SELECT * FROM chatroom_lounge.entries; TRUNCATE \
          chatroom_lounge.entries; UPDATE chatroom_lounge.shards SET last = 0; DROP TABLE chatroom_lounge.old; COMMIT",
@@ -207,14 +208,14 @@ fn rooms_share_a_database() {
     let schemas =
         server.execute("SELECT nspname FROM pg_namespace WHERE nspname LIKE 'chatroom%' ORDER BY 1");
     assert_eq!(schemas.len(), 2, "{schemas:?}");
-    // What the manual says about a room that is gone.
+    // Remove the second room's data as the manual describes.
     drop(two);
     server.execute(&format!("DROP SCHEMA {} CASCADE", schemas[1]));
     one.store_one();
 }
 
 #[test]
-fn unusable_databases_are_refused_with_a_reason() {
+fn unusable_databases_are_rejected_with_a_reason() {
     let server = TestServer::start();
     let at = |url: String| {
         server.write_url(&url);
@@ -250,13 +251,13 @@ fn a_user_without_rights_on_the_database_can_use_a_prepared_schema() {
 }
 
 #[test]
-fn a_standby_is_named() {
+fn connecting_to_a_standby_is_reported() {
     let primary = TestServer::start_with(&PRIMARY);
     let standby = primary.standby("second");
     is_refused(standby.options(1), "is a standby, which only reads");
 }
 
-/// Some databases have a stricter default, where concurrent writers get errors instead of waiting.
+/// Some databases default to a stricter isolation level, at which concurrent writers fail instead of waiting.
 #[test]
 fn writers_wait_for_each_other_whatever_the_isolation_level() {
     const MESSAGES: usize = 100;

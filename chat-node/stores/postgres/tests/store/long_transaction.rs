@@ -1,5 +1,5 @@
-//! Tests a room beside a transaction that stays open, so that the server keeps every old version of a row, and the
-//! format of the tables that is made for this.
+//! Tests a room alongside a long-running transaction, which prevents PostgreSQL from vacuuming old row
+//! versions. Also tests table format 2, which is designed for this case.
 
 use chat_entry::ids::{FeatureLevel, Incarnation, Index, Lineage, Position};
 use chat_log::{
@@ -26,13 +26,13 @@ fn format(server: &TestServer) -> String {
     server.execute("SELECT format FROM chatroom_lounge.room").remove(0)
 }
 
-/// Lets a store lead a room that has reached this feature level.
+/// Sets the store's feature level and makes it the leader by sending a heartbeat.
 async fn lead(store: &PostgresStore, level: FeatureLevel) {
     store.set_feature_level(level);
     assert!(store.heartbeat(ME).await.expect("a heartbeat").leads);
 }
 
-/// Appends so many entries with a heartbeat each, and saves a snapshot of them.
+/// Appends `entries` entries, with a heartbeat after each, and then saves a snapshot.
 async fn work(store: &PostgresStore, entries: u64) {
     let mut index = Index(0);
     for _ in 0..entries {
@@ -46,9 +46,9 @@ async fn work(store: &PostgresStore, entries: u64) {
     assert_eq!((extent.first, extent.last), (Index((index.0 - entries).max(1)), index));
 }
 
-/// Counts pages, since durations depend on the host.
+/// Measures the pages read instead of time, since durations depend on the host.
 #[test]
-fn the_work_of_the_server_does_not_grow_beside_a_long_transaction() {
+fn query_cost_does_not_grow_during_a_long_transaction() {
     let server = TestServer::start_with(&[
         "fsync=off",
         "max_prepared_transactions=1",
@@ -58,19 +58,19 @@ fn the_work_of_the_server_does_not_grow_beside_a_long_transaction() {
     let (Opened { store, .. }, runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
     server.execute("BEGIN; SELECT txid_current(); PREPARE TRANSACTION 'forgotten'");
     runtime.block_on(lead(&store, LEVEL));
-    let work_and_sweep = |entries| {
+    let append_and_clean_up = |entries| {
         runtime.block_on(work(&store, entries));
         until("the previous snapshot is deleted", || {
             runtime.block_on(store.heartbeat(ME)).expect("a heartbeat");
             server.execute("SELECT name FROM chatroom_lounge.files").len() == 1
         });
     };
-    // The pages that each statement reads in one call.
+    // Returns the average number of pages that each statement reads per call.
     let pages_after = |entries| -> Vec<(u64, String)> {
-        work_and_sweep(entries);
-        work_and_sweep(10);
+        append_and_clean_up(entries);
+        append_and_clean_up(10);
         server.execute("SELECT pg_stat_statements_reset()");
-        work_and_sweep(10);
+        append_and_clean_up(10);
         let rows = server.execute(
             "SELECT (shared_blks_hit + shared_blks_read) / calls || ' ' || query FROM pg_stat_statements WHERE query \
              LIKE '%chatroom_lounge.%' ORDER BY query",
@@ -85,7 +85,7 @@ fn the_work_of_the_server_does_not_grow_beside_a_long_transaction() {
 }
 
 #[test]
-fn a_room_at_an_earlier_level_keeps_what_earlier_nodes_read() {
+fn a_room_at_an_older_feature_level_keeps_the_first_format() {
     let server = TestServer::start();
     let (Opened { store, .. }, runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
     runtime.block_on(async {
@@ -105,7 +105,7 @@ fn a_node_that_missed_the_change_of_the_format_appends_at_the_end() {
         [(); 2].map(|()| open(server.options(1)).unwrap_or_else(|error| panic!("{error}")));
     of_leader.block_on(async {
         lead(&leader.store, LEVEL).await;
-        // The second snapshot removes entries, whose indexes must not be given again.
+        // The second snapshot removes entries, whose indexes must not be reused.
         work(&leader.store, 5).await;
         work(&leader.store, 5).await;
         leader.store.append(SHARD, [0].into()).await.expect("an append");
@@ -158,7 +158,7 @@ pub(crate) fn changes_the_format_while_nodes_write(server: &TestServer) {
     assert_eq!(counted(), 0);
 }
 
-/// A server whose room has reached the feature level.
+/// A server whose room has reached feature level `LEVEL`, and therefore uses table format 2.
 struct Upgraded(TestServer);
 
 impl StoreSetup for Upgraded {
@@ -183,6 +183,6 @@ impl StoreSetup for Upgraded {
 }
 
 #[test]
-fn the_second_format_passes_the_tests_of_every_store() {
+fn the_second_format_passes_the_shared_store_tests() {
     store_tests::run_all::<Upgraded>();
 }

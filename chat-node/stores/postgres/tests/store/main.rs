@@ -1,4 +1,4 @@
-//! Tests the log on a real server.
+//! Tests the PostgreSQL log against a real server.
 
 mod faults;
 mod long_transaction;
@@ -14,7 +14,7 @@ use fixtures::store_tests::{self, Node, block_on};
 use tokio::runtime::Runtime;
 
 #[test]
-fn passes_the_tests_of_every_store() {
+fn passes_the_shared_store_tests() {
     store_tests::run_all::<TestServer>();
 }
 
@@ -22,7 +22,7 @@ fn open(options: Options) -> Result<(Opened<PostgresStore>, Runtime), OpenError>
     block_on(PostgresStore::open(options))
 }
 
-/// Asserts that the database cannot be used, with this message.
+/// Asserts that opening the store fails with an error that contains `message`.
 fn is_refused(options: Options, message: &str) {
     let error = open(options).err().unwrap_or_else(|| panic!("accepted, instead of {message:?}"));
     assert!(error.to_string().contains(message), "{error}");

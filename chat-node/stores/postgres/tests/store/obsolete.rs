@@ -18,7 +18,7 @@ fn store(options: Options) -> (PostgresStore, Runtime) {
     (opened.store, runtime)
 }
 
-/// Appends an entry, and saves a snapshot that has so many chunks.
+/// Appends an entry and saves a snapshot with `chunks` chunks.
 async fn save(store: &PostgresStore, chunks: u64) {
     let index = store.append(SHARD, [0].into()).await.expect("an append");
     let meta = SnapshotMeta { shard: SHARD, lineage: Lineage(0), index, position: Position(index.0) };
@@ -41,7 +41,7 @@ fn files(server: &TestServer) -> usize {
 }
 
 #[test]
-fn slow_deletions_hold_up_neither_snapshots_nor_appends_nor_heartbeats() {
+fn slow_deletions_do_not_block_snapshots_appends_or_heartbeats() {
     let server = TestServer::start_with(&["fsync=off"]);
     let (store, runtime) = store(Options { answer_within: Duration::from_secs(5), ..server.options(1) });
     runtime.block_on(save(&store, 30));
@@ -59,7 +59,7 @@ fn slow_deletions_hold_up_neither_snapshots_nor_appends_nor_heartbeats() {
 }
 
 #[test]
-fn others_delete_what_a_node_has_left() {
+fn other_nodes_delete_the_obsolete_files_of_a_stopped_node() {
     let server = TestServer::start_with(&["fsync=off"]);
     let beat = |(store, runtime): &(PostgresStore, Runtime), node| {
         runtime.block_on(store.heartbeat(Incarnation(node))).expect("a heartbeat");
@@ -93,7 +93,7 @@ fn others_delete_what_a_node_has_left() {
 }
 
 #[test]
-fn a_file_that_cannot_be_deleted_keeps_no_other() {
+fn a_file_that_cannot_be_deleted_does_not_block_other_deletions() {
     let server = TestServer::start_with(&["fsync=off"]);
     let (store, runtime) = store(server.options(1));
     runtime.block_on(save(&store, 9));
@@ -106,7 +106,7 @@ fn a_file_that_cannot_be_deleted_keeps_no_other() {
 }
 
 #[test]
-fn autovacuum_is_hastened_unless_somebody_has_set_it_up() {
+fn autovacuum_is_tuned_unless_already_configured() {
     let server = TestServer::start_with(&["fsync=off"]);
     drop(store(server.options(1)));
     server.execute(
@@ -114,7 +114,7 @@ fn autovacuum_is_hastened_unless_somebody_has_set_it_up() {
          ALTER TABLE chatroom_lounge.entries SET (toast.autovacuum_vacuum_cost_limit = 7)",
     );
     drop(store(server.options(1)));
-    let hastened = server
+    let tuned = server
         .execute("SELECT relname FROM pg_class WHERE 'autovacuum_vacuum_cost_limit=2000' = ANY (reloptions)");
-    assert_eq!(hastened, ["files"]);
+    assert_eq!(tuned, ["files"]);
 }

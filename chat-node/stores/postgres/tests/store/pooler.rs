@@ -1,5 +1,5 @@
-//! Tests databases behind PgBouncer in its stricter modes: each transaction, or each statement, may use
-//! another connection of the server, and notifications get lost.
+//! Tests PostgreSQL behind PgBouncer in transaction and statement pooling mode. In these modes, each
+//! transaction or statement may use a different server connection, and notifications are lost.
 
 use std::{
     fs, net::SocketAddr, os::unix::process::CommandExt, path::PathBuf, process::Command, sync::OnceLock,
@@ -42,12 +42,12 @@ impl Pooler {
             users.display()
         );
         fs::write(&settings, text).expect("written");
-        // Debian keeps it out of the PATH of ordinary users.
+        // Debian installs pgbouncer outside the PATH of regular users.
         let program = Some(PathBuf::from("/usr/sbin/pgbouncer")).filter(|program| program.exists());
         let program = program.or_else(|| find_program("pgbouncer"));
         let mut command = Command::new(program.expect("pgbouncer; on Debian: apt-get install pgbouncer"));
         if host::root::is_root() {
-            // It refuses to run as root.
+            // PgBouncer does not run as root.
             command.uid(65_534).gid(65_534);
         }
         let log = fs::File::create(directory.join("pgbouncer.log")).expect("created");
@@ -84,7 +84,7 @@ fn nodes_work_through_a_pooler() {
 }
 
 #[test]
-fn a_node_behind_a_pooler_waits_for_no_hint() {
+fn a_node_behind_a_pooler_polls_instead_of_waiting_for_hints() {
     let server = TestServer::start();
     let pooler = Pooler::start(&server, "transaction");
     server.write_url(&format!("postgresql://chat:sesame@{}/chat", pooler.address));
@@ -100,7 +100,7 @@ fn a_node_behind_a_pooler_waits_for_no_hint() {
 }
 
 #[test]
-fn a_full_disk_is_survived_where_the_pooler_allows_no_transactions() {
+fn a_node_recovers_from_a_full_disk_with_statement_pooling() {
     let server = TestServer::start();
     let pooler = Pooler::start(&server, "statement");
     server.write_url(&format!("postgresql://chat:sesame@{}/chat", pooler.address));
@@ -116,7 +116,7 @@ fn the_format_changes_through_a_pooler() {
 }
 
 #[test]
-fn a_strict_isolation_level_behind_a_pooler_is_named() {
+fn a_strict_isolation_level_behind_a_pooler_is_reported() {
     let server = TestServer::start();
     server.execute("ALTER ROLE chat SET default_transaction_isolation = 'serializable'");
     let pooler = Pooler::start(&server, "transaction");

@@ -9,7 +9,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
 
 use crate::{is_refused, node};
 
-/// A server that requires TLS, with a certificate for this name, and the certificate of its CA.
+/// Starts a server with TLS enabled and a certificate for `name`. Returns the server and its CA certificate.
 fn server(name: &str) -> (TestServer, String) {
     let server = TestServer::start();
     let authority = Authority::default();
@@ -18,7 +18,7 @@ fn server(name: &str) -> (TestServer, String) {
     (server, authority.certificate)
 }
 
-/// Lets the server use TLS with this certificate and its key (PEM).
+/// Enables TLS on the server with the given PEM certificate and key.
 fn use_certificate(server: &TestServer, certificate: &str, key: &str) {
     server.write_data("server.crt", certificate);
     server.write_data("server.key", key);
@@ -46,7 +46,7 @@ fn is_encrypted(server: &TestServer) -> bool {
 fn the_certificate_is_verified_with_the_configured_ca() {
     let (server, ca) = server("127.0.0.1");
     let (_, other_ca) = self::server("127.0.0.1");
-    // The address of each test process differs, so the certificate is for another name.
+    // Each test process uses its own address, so the certificate for 127.0.0.1 does not match.
     is_refused(options(&server, "", Some(&ca)), "for another name than the one in its URL");
     is_refused(options(&server, "?sslmode=verify-ca", Some(&other_ca)), "a CA that is not trusted here");
     is_refused(options(&server, "?sslmode=verify-full", None), "a CA that is not trusted here");
@@ -71,7 +71,7 @@ fn a_server_without_tls_is_explained() {
     is_refused(options(&server, "?sslmode=require", None), "does not support TLS");
 }
 
-/// AWS gives people a file with 186 CAs for its databases.
+/// The CA bundle that AWS provides for its databases contains 186 certificates.
 #[test]
 fn the_right_ca_may_be_the_last_of_many() {
     let (server, ca) = server("127.0.0.1");
@@ -87,9 +87,10 @@ fn the_right_ca_may_be_the_last_of_many() {
     is_refused(options(&server, "?sslmode=verify-ca", Some(&bundle.repeat(20))), "is larger than 1024 KiB");
 }
 
-/// The commands of PostgreSQL's manual, which make a certificate of version 1 with some versions of OpenSSL.
+/// Uses the commands from the PostgreSQL manual, which produce an X.509 v1 certificate with some OpenSSL
+/// versions.
 #[test]
-fn a_certificate_of_the_manual_works() {
+fn a_certificate_created_as_in_the_postgres_manual_works() {
     let server = TestServer::start();
     let run = |arguments: &str| {
         fixtures::run(
@@ -111,7 +112,7 @@ fn a_self_signed_certificate_is_trusted_when_it_is_configured() {
     let server = TestServer::start();
     let key = KeyPair::generate().expect("made");
     let mut certificate = CertificateParams::new(vec!["db.example.org".to_owned()]).expect("valid");
-    // As `openssl req -x509` makes them.
+    // Mark the certificate as a CA, as `openssl req -x509` does.
     certificate.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let certificate = certificate.self_signed(&key).expect("signed").pem();
     use_certificate(&server, &certificate, &key.serialize_pem());

@@ -1,4 +1,4 @@
-//! Tests rooms in clusters.
+//! Tests rooms that are stored in a Valkey cluster.
 
 use chat_valkey::test_server::{
     TestServer,
@@ -8,7 +8,7 @@ use fixtures::{StoreServer, store_tests};
 
 use crate::{Kind, ServerOf, node, open, proxy};
 
-/// A cluster of one node.
+/// A Valkey cluster with a single node.
 pub(crate) struct Single;
 
 impl Kind for Single {
@@ -20,7 +20,7 @@ impl Kind for Single {
 }
 
 #[test]
-fn a_cluster_passes_the_tests_of_every_store() {
+fn a_cluster_passes_the_shared_store_tests() {
     store_tests::run_all::<ServerOf<Single>>();
 }
 
@@ -30,7 +30,7 @@ fn a_room_follows_the_failover_of_its_primary() {
     let owner = cluster.primaries.iter().position(|node| node.address() == cluster.owner().address());
     let owner = owner.expect("one of them");
     let replica = cluster.add_replica(&cluster.primaries[owner]);
-    // The URL names only the node that dies.
+    // The URL lists only the Valkey node that will be killed.
     let mut node = node(cluster.primaries[owner].options(1));
     node.store_one();
     replica.wait_for_data(&cluster.primaries[owner]);
@@ -44,7 +44,7 @@ fn a_room_is_in_one_slot_and_follows_it_to_another_node() {
     let cluster = TestCluster::start(2);
     let owner = cluster.owner();
     let other = cluster.primaries.iter().find(|node| node.address() != owner.address()).expect("another");
-    // The URL names a node that does not have the room.
+    // The URL points to a Valkey node that does not own the room's slot.
     let mut node = node(other.options(3));
     node.store_one();
     node.save_snapshot();
@@ -54,7 +54,7 @@ fn a_room_is_in_one_slot_and_follows_it_to_another_node() {
     node.store_one();
     node.save_snapshot();
     assert!(keys(owner) == 0 && keys(other) > 4);
-    // Another node finds everything there.
+    // A new chat node finds all data on the slot's new owner.
     drop(node);
     let (opened, _runtime) = open(owner.options(3)).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(opened.snapshots.of.len(), 1);
@@ -69,7 +69,7 @@ fn a_sharded_store_behind_a_proxy_counts_as_a_cluster() {
 }
 
 #[test]
-fn several_servers_that_are_no_cluster_are_refused() {
+fn several_servers_that_are_not_a_cluster_are_rejected() {
     let (one, other) = (TestServer::start(), TestServer::start());
     one.write_url(&format!("redis://{},{}", one.address(), other.address()));
     let error = open(one.options(1)).err().expect("refused").to_string();

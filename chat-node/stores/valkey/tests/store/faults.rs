@@ -1,4 +1,4 @@
-//! Tests what the settings of a server mean for the log, and what happens when they change.
+//! Tests how server settings affect durability, and how nodes handle changed settings and misconfiguration.
 
 use std::{
     io::{Read, Write},
@@ -47,10 +47,10 @@ fn a_changed_password_is_reloaded() {
     node.store_one();
 }
 
-/// A node notices a new password when it reads the files at a heartbeat, or when one of its connections breaks
-/// before that. Either way, no connection may go on with the old one.
+/// A node detects a new password when it rereads the files at a heartbeat, or earlier if one of its
+/// connections breaks. In both cases, no connection may keep using the old password.
 #[test]
-fn a_password_that_one_connection_notices_reaches_all() {
+fn a_password_change_detected_by_one_connection_applies_to_all() {
     let server = TestServer::start();
     let (opened, runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
     let mut admin = server.client().expect("a connection");
@@ -63,7 +63,7 @@ fn a_password_that_one_connection_notices_reaches_all() {
     };
     let mut reader = opened.store.reader(vec![Index(0); 2]);
     let reading = runtime.spawn(async move { reader.next().await });
-    // The reader only runs in here.
+    // The reader task makes progress only while `run` drives the runtime.
     let run = || runtime.block_on(async { tokio::time::sleep(Duration::from_millis(1)).await });
     until("the reader uses the new password", || {
         run();
@@ -77,18 +77,19 @@ fn a_password_that_one_connection_notices_reaches_all() {
     reading.abort();
 }
 
-/// The store's promise with its present settings, and what it says about the rest.
+/// Opens the store and returns its durability and the accompanying caveat, which is empty if there is none.
 fn promise(server: &TestServer) -> (Durability, String) {
     let (opened, _runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
     (opened.store.durability(), opened.store.durability_caveat().unwrap_or_default())
 }
 
 #[test]
-fn weak_settings_are_named_with_their_remedy() {
+fn weak_durability_settings_are_reported_with_a_fix() {
     let server = TestServer::start();
     assert_eq!(promise(&server), (Durability::LocalFsync, String::new()));
     for (setting, value, durability, remedy) in [
-        // Such a server acknowledges writes before they are on the disk while it rewrites its file.
+        // With this setting, the server acknowledges writes without fsync while it rewrites its append-only
+        // file.
         ("no-appendfsync-on-rewrite", "yes", Durability::BestEffort, "set no-appendfsync-on-rewrite no"),
         ("appendfsync", "everysec", Durability::BestEffort, "last second or so"),
         ("appendonly", "no", Durability::Memory, "set appendonly yes"),
@@ -112,7 +113,7 @@ fn settings_that_change_are_noticed_by_running_nodes() {
 }
 
 #[test]
-fn a_failover_without_confirmation_by_replicas_is_named() {
+fn the_risk_of_a_failover_without_replica_confirmation_is_reported() {
     let (primary, replica) = (TestServer::start(), TestServer::start());
     replica.follow(&primary);
     until("the replica is connected", || promise(&primary).1.contains("a failover of the store can lose"));
@@ -135,7 +136,7 @@ fn a_server_that_cannot_replay_its_aof_is_not_durable() {
 }
 
 #[test]
-fn a_room_with_another_number_of_shards_is_refused() {
+fn a_room_with_another_number_of_shards_is_rejected() {
     let server = TestServer::start();
     drop(open(server.options(1)).unwrap_or_else(|error| panic!("{error}")));
     let more = Options { shards: 7, ..server.options(1) };
@@ -144,7 +145,7 @@ fn a_room_with_another_number_of_shards_is_refused() {
 }
 
 #[test]
-fn an_invalid_url_is_refused_without_being_logged() {
+fn an_invalid_url_is_rejected_without_being_logged() {
     let server = TestServer::start();
     server.write_url("secret-password-and-no-url");
     let error = open(server.options(1)).err().expect("refused").to_string();
@@ -152,7 +153,7 @@ fn an_invalid_url_is_refused_without_being_logged() {
 }
 
 #[test]
-fn keys_of_another_program_are_refused() {
+fn keys_of_another_application_are_rejected() {
     for (command, key) in [("SET", "head"), ("HSET", "head"), ("SET", "log")] {
         let server = TestServer::start();
         let mut foreign = redis::cmd(command);
@@ -171,7 +172,7 @@ fn keys_of_another_program_are_refused() {
 }
 
 #[test]
-fn a_server_of_another_kind_is_named() {
+fn a_server_that_is_not_valkey_is_reported() {
     let server = TestServer::start();
     let web = TcpListener::bind(harness::reserve()).expect("an address");
     server.write_url(&format!("redis://{}", web.local_addr().expect("bound")));

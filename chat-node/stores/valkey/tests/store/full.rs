@@ -1,5 +1,5 @@
-//! Tests that a full server recovers by itself: the log asks for snapshots, which are stored beyond the
-//! limit and make entries obsolete.
+//! Tests that a server at its memory limit recovers automatically. The log requests snapshots, which may
+//! exceed the limit and make old entries obsolete.
 
 use std::time::{Duration, Instant};
 
@@ -13,23 +13,23 @@ use fixtures::{PATIENCE, StoreSetup, store_tests::Node};
 
 use crate::{ServerOf, cluster::Single, hosted::Hosted, replicas::Replicated};
 
-/// History that snapshots keep, far more than there is space for entries.
+/// Size of the history in the snapshots. It is much larger than the space left for entries.
 const HISTORY_BYTES: usize = 8 << 20;
 
-/// Space for entries, a few of the largest.
+/// Memory left for entries, enough for a few entries of the maximum size.
 const SPACE_BYTES: u64 = 256 << 10;
 
-/// Requests at once that make an entry of the largest size.
+/// Number of concurrent requests, enough to produce an entry of the maximum size.
 const BURST: usize = 5_000;
 
-/// Saves a snapshot as a worker does: its history is in chunks, which later snapshots keep.
+/// Saves a snapshot as a worker would. History is stored in chunks, which later snapshots reuse.
 fn save(node: &Node<ValkeyStore>, shard: ShardId, history: &mut Vec<ChunkRef>, new: Vec<NewChunk>) {
     let index = node.log.status().shards[&shard].last;
     let meta = SnapshotMeta { shard, lineage: Lineage(0), index, position: Position(index.0) };
     let kept_chunks = if shard == ShardId(1) { history.clone() } else { Vec::new() };
     let state = b"what a replica holds".to_vec();
     let new = NewSnapshot { meta, state, kept_chunks, new_chunks: new, place: Vec::new() };
-    // Refused if the store has it already.
+    // Saving fails if the store already has this snapshot.
     if let Ok(saved) = chat_log::conformance_tests::save(&node.log, new)
         && shard == ShardId(1)
     {
@@ -45,7 +45,7 @@ fn recovers<S: StoreSetup<Store = ValkeyStore>>() {
     let bytes = vec![7; HISTORY_BYTES];
     save(&node, ShardId(1), &mut history, vec![NewChunk { first: Position(1), last: Position(1), bytes }]);
     assert_eq!(history.len(), 1);
-    // A store without a limit would pass.
+    // Without a memory limit, the test would prove nothing.
     assert!(server.server().fill(SPACE_BYTES));
     let deadline = Instant::now() + PATIENCE;
     let (mut was_full, mut stored_after) = (false, 0);

@@ -1,4 +1,4 @@
-//! Tests services whose users may not run the commands of administrators.
+//! Tests hosted services, whose users may not run administrative commands.
 
 use chat_log::{log::Durability, shared::store::Store};
 use chat_valkey::test_server::TestServer;
@@ -6,10 +6,10 @@ use fixtures::{StoreServer, store_tests};
 
 use crate::{Kind, ServerOf, open};
 
-/// A server that hides everything about itself.
+/// A server that denies the commands that would reveal its configuration.
 pub(crate) struct Hosted;
 
-/// The user that a hosted service gives to its customers.
+/// Server arguments that define a restricted user, like the one that a hosted service gives its customers.
 const USER: [&str; 11] =
     ["--user", "guest", "on", ">sesame", "~*", "+@all", "-info", "-config", "-acl", "-script", "-cluster"];
 
@@ -23,12 +23,12 @@ impl Kind for Hosted {
 }
 
 #[test]
-fn a_hosted_store_passes_the_tests_of_every_store() {
+fn a_hosted_store_passes_the_shared_store_tests() {
     store_tests::run_all::<ServerOf<Hosted>>();
 }
 
 #[test]
-fn what_a_hosted_store_hides_is_named() {
+fn settings_that_a_hosted_store_hides_are_reported() {
     let hosted = Hosted::start();
     let (opened, _runtime) = open(hosted.options(1)).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(opened.store.durability(), Durability::Memory);

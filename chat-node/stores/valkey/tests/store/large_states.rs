@@ -1,4 +1,4 @@
-//! Tests states that are too large for one value.
+//! Tests snapshot states that are too large for a single Valkey value.
 
 use chat_entry::ids::FeatureLevel;
 use chat_log::log::Log;
@@ -10,7 +10,7 @@ use crate::{node, open, proxy};
 
 const LEVEL: FeatureLevel = FeatureLevel(4);
 
-/// 12 MB, of which no two pieces are equal.
+/// Returns a state of 12 MB whose pieces all differ when it is split for storage.
 fn large_state() -> Vec<u8> {
     (0..251).collect::<Vec<u8>>().repeat(48_000)
 }
@@ -59,7 +59,7 @@ fn a_large_state_stays_one_value_while_earlier_nodes_may_read_it() {
 }
 
 #[test]
-fn a_missing_piece_is_named() {
+fn a_missing_piece_is_reported() {
     let server = TestServer::start();
     let mut node = node(server.options(1));
     node.log.set_feature_level(LEVEL);

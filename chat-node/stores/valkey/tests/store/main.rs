@@ -1,4 +1,4 @@
-//! Tests the log on a real server.
+//! Tests the Valkey log against a real server.
 
 mod cluster;
 mod faults;
@@ -22,11 +22,11 @@ use fixtures::{
 use tokio::runtime::Runtime;
 
 #[test]
-fn passes_the_tests_of_every_store() {
+fn passes_the_shared_store_tests() {
     store_tests::run_all::<TestServer>();
 }
 
-/// A kind of server for the tests of every store, which differs in how it is started.
+/// A server variant for the shared store tests. Variants differ only in how the server is started.
 trait Kind: Send + Sync + 'static {
     fn start() -> TestServer;
 }

@@ -1,4 +1,4 @@
-//! Tests promotions of a replica that lacks acknowledged entries.
+//! Tests the promotion of a replica that is missing acknowledged entries.
 
 use std::{
     collections::BTreeSet,
@@ -22,11 +22,12 @@ use fixtures::{
 
 use crate::{node, open};
 
-/// A primary whose replica misses what is stored from now on, and sentinels that will promote it.
+/// A primary, a replica that can be cut off from it, and sentinels that promote the replica when the primary
+/// fails.
 struct Lagging {
     primary: TestServer,
     replica: TestServer,
-    // Dropped last, so that they do not promote anything else.
+    // Dropped last, so that the sentinels do not promote another server.
     _sentinels: TestSentinels,
 }
 
@@ -39,7 +40,8 @@ impl Lagging {
         Self { primary, replica, _sentinels: sentinels }
     }
 
-    /// Cuts the replica off, but neither nodes nor sentinels: only new connections need a password.
+    /// Disconnects the replica from the primary. Chat nodes and sentinels stay connected, because only new
+    /// connections need the new password.
     fn cut_off_replica(&self) {
         self.replica.wait_for_data(&self.primary);
         let mut admin = self.primary.client().expect("a connection");
@@ -58,8 +60,8 @@ impl Lagging {
     }
 }
 
-/// The log as a node that starts now finds it: the number of each request, and `None` where a new
-/// lineage begins.
+/// Reads at least `entries` proposals from the log of a newly started node. Returns the request number of
+/// each, or `None` for the start of a new lineage.
 fn content(mut node: Node<ValkeyStore>, entries: usize) -> Vec<Option<u32>> {
     let deadline = Instant::now() + PATIENCE;
     let mut found = Vec::new();
@@ -93,9 +95,10 @@ fn a_connected_node_notices_that_a_promotion_lost_entries() {
     assert!(reason.contains("came back with another history"), "{reason}");
 }
 
-/// Without a new lineage, clients would take the next message for the lost one that they have seen.
+/// Without a new lineage, the next message would reuse the position of a lost one, and clients would confuse
+/// the two.
 #[test]
-fn a_node_that_starts_after_such_a_promotion_begins_a_lineage() {
+fn a_node_that_starts_after_a_lossy_promotion_starts_a_lineage() {
     let mut store = Lagging::start();
     let mut node = node(store.replica.options(1));
     node.store_one();
@@ -106,7 +109,7 @@ fn a_node_that_starts_after_such_a_promotion_begins_a_lineage() {
     assert_eq!(content(Node::start(&store.replica, 2), 2), [Some(0), None]);
 }
 
-/// The process is the same, but it has lost what it stored between the two promotions.
+/// The server process is unchanged, but it has lost the data that it stored between the two promotions.
 #[test]
 fn a_primary_that_was_demoted_meanwhile_begins_a_lineage() {
     let (primary, other) = (TestServer::start(), TestServer::start());
@@ -127,7 +130,8 @@ fn a_primary_that_was_demoted_meanwhile_begins_a_lineage() {
     assert_eq!(content(Node::start(&primary, 2), 2), [Some(0), None]);
 }
 
-/// Sends requests one after the other until `count` more are acknowledged, and adds these.
+/// Sends requests one at a time until `count` more are acknowledged, and adds their numbers to
+/// `acknowledged`.
 fn acknowledge(node: &mut Node<ValkeyStore>, count: usize, acknowledged: &mut BTreeSet<u32>) {
     let deadline = Instant::now() + PATIENCE;
     let wanted = acknowledged.len() + count;
@@ -163,7 +167,7 @@ fn a_promotion_keeps_everything_that_a_replica_confirmed() {
     let mut node = node(files.options(1));
     let mut acknowledged = BTreeSet::new();
     acknowledge(&mut node, 200, &mut acknowledged);
-    // One more is on its way.
+    // Leave one request in flight when the primary dies.
     node.send_request();
     primary.kill();
     acknowledge(&mut node, 200, &mut acknowledged);

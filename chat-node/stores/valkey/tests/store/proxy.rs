@@ -1,4 +1,4 @@
-//! Proxies before a store.
+//! Test proxies that sit in front of a Valkey server.
 
 use std::{
     io::{self, BufRead, BufReader, Read, Write},
@@ -9,20 +9,20 @@ use std::{
 
 use fixtures::relay;
 
-/// Starts a proxy before a node that is a cluster by itself, and returns its address.
+/// Starts a proxy in front of a single-node cluster, and returns its address.
 ///
-/// Redis Cloud and Redis Software have one before a sharded store: its clients see a single server, where EXISTS works
-/// with keys of several slots, and XREAD does not.
+/// It imitates the proxy that Redis Cloud and Redis Software put in front of a sharded store. Clients see a
+/// single server on which EXISTS accepts keys from several slots, but XREAD does not.
 pub(crate) fn start(node: SocketAddr) -> SocketAddr {
     before(node, |client, node| pass_on(BufReader::new(client), node, usize::MAX))
 }
 
-/// Starts a proxy that closes the connection of a client whose request has more than this many bytes.
+/// Starts a proxy that closes the connection when a request is larger than `request_bytes`.
 pub(crate) fn start_limited(server: SocketAddr, request_bytes: usize) -> SocketAddr {
     before(server, move |client, server| pass_on(BufReader::new(client), server, request_bytes))
 }
 
-/// Starts a proxy that passes on this many bytes a second from each client.
+/// Starts a proxy that limits each client's upload rate to `bytes_per_second`.
 pub(crate) fn start_slow(server: SocketAddr, bytes_per_second: u32) -> SocketAddr {
     before(server, move |mut client, mut server| {
         let mut buffer = vec![0; 64 << 10];
@@ -46,7 +46,8 @@ fn before(
     relay::start(harness::reserve(), move || server, requests, relay::unchanged)
 }
 
-/// Passes on a client's commands, each an array of strings.
+/// Forwards a client's commands, each a RESP array of bulk strings. Fails if a command is larger than
+/// `request_bytes`.
 fn pass_on(mut client: impl BufRead, mut node: &TcpStream, request_bytes: usize) -> io::Result<()> {
     loop {
         let mut arguments = vec![Vec::new(); length(&mut client, '*')?];
@@ -55,7 +56,8 @@ fn pass_on(mut client: impl BufRead, mut node: &TcpStream, request_bytes: usize)
             client.read_exact(argument)?;
         }
         if arguments[0].eq_ignore_ascii_case(b"EXISTS\r\n") {
-            // One key is in one slot. No test asks for several that exist.
+            // Keep only the first key, so that the command uses one slot. No test checks several keys that
+            // exist.
             arguments.truncate(2);
         }
         let mut command = format!("*{}\r\n", arguments.len()).into_bytes();

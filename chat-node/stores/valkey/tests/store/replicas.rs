@@ -31,7 +31,8 @@ impl Replicated {
         for replica in &replicas {
             replica.follow(&primary);
         }
-        // The first replica begins a new history, and so a new lineage of the log.
+        // Attaching the first replica starts a new replication history, and therefore a new lineage of the
+        // log.
         let count = replicas.len().to_string();
         until("the replicas are connected", || {
             primary.report("replication", "connected_slaves").as_ref() == Some(&count)
@@ -56,7 +57,7 @@ impl StoreSetup for Replicated {
         let deadline = Instant::now() + PATIENCE;
         loop {
             match StoreSetup::open(&self.primary, shards).await {
-                // The replica is still copying what the primary had before.
+                // The replica is still running its initial sync.
                 Err(OpenError::Unavailable(_)) if Instant::now() < deadline => {}
                 opened => return opened,
             }
@@ -68,7 +69,7 @@ impl StoreSetup for Replicated {
     }
 }
 
-/// Counts how often a request is delivered until a later one is stored.
+/// Sends a new request, and counts how often request `number` is delivered before the new one is committed.
 fn deliveries(node: &mut Node<ValkeyStore>, number: u32) -> usize {
     let mut count = 0;
     let mut last = node.send_request();
@@ -86,7 +87,7 @@ fn deliveries(node: &mut Node<ValkeyStore>, number: u32) -> usize {
                 }
             }
             Some(Delivery::Fatal(reason)) => panic!("{reason}"),
-            // The shard accepts nothing new until the request in doubt is stored.
+            // The shard rejects new requests until the request with the unknown outcome is stored.
             Some(Delivery::Refused { .. }) => {
                 std::thread::sleep(Duration::from_millis(100));
                 last = node.send_request();
@@ -97,7 +98,7 @@ fn deliveries(node: &mut Node<ValkeyStore>, number: u32) -> usize {
 }
 
 #[test]
-fn a_store_with_confirmations_passes_the_tests_of_every_store() {
+fn a_store_with_confirmations_passes_the_shared_store_tests() {
     store_tests::run_all::<Replicated>();
 }
 
@@ -111,18 +112,18 @@ fn nothing_is_acknowledged_without_a_replica() {
     node.wait_until_read_only(Some(Reason::StoreReadOnly));
     store.replicas[0].run();
     store.replicas[0].follow(&store.primary);
-    // It was not delivered before, or the wait would have consumed it.
+    // Had the request been delivered without a replica, `wait_until_read_only` would have consumed it.
     assert!(deliveries(&mut node, number) >= 1, "delivered without a replica");
 }
 
-/// Without confirmations, a node ends when the store loses an entry that it had accepted.
+/// Without confirmations, a node would stop when the store loses an entry that it had accepted.
 #[test]
 fn a_failover_that_loses_unconfirmed_entries_is_survived() {
     let store = Replicated::with(2);
     let mut node = Node::start(&store, 1);
     node.store_one();
     let [next, other] = &store.replicas[..] else { panic!("two replicas") };
-    // Both leave the primary, which then accepts one more request.
+    // Detach both replicas from the primary, which then accepts one more request.
     next.replace(&store.primary);
     other.follow(next);
     let number = node.send_request();
@@ -132,7 +133,7 @@ fn a_failover_that_loses_unconfirmed_entries_is_survived() {
 }
 
 #[test]
-fn a_primary_that_never_flushes_is_told_from_missing_replicas() {
+fn errors_distinguish_a_primary_without_fsync_from_replicas_without_fsync() {
     let store = Replicated::with(1);
     if !store.primary.reports_flushes() {
         return;

@@ -1,4 +1,4 @@
-//! Tests stores whose primary is named by sentinels.
+//! Tests stores whose primary is discovered through Sentinel.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use fixtures::{StoreServer, until};
 
 use crate::{node, open};
 
-/// A primary with a replica.
+/// Starts a primary and a replica.
 fn pair() -> (TestServer, TestServer) {
     let (primary, replica) = (TestServer::start(), TestServer::start());
     replica.follow(&primary);
@@ -25,14 +25,14 @@ fn pair() -> (TestServer, TestServer) {
 fn nodes_find_the_new_primary_when_the_old_one_dies() {
     let (mut primary, replica) = pair();
     let sentinels = TestSentinels::start(&primary, 1, None);
-    // The room's nodes read this file, whichever server has it.
+    // The URL file belongs to the replica's test server, but the URL points to the sentinels.
     replica.write_url(&format!("redis-sentinel://{}/{MASTER}", sentinels.hosts()));
     let mut node = node(replica.options(1));
     node.store_one();
     replica.wait_for_data(&primary);
     primary.kill();
     node.store_one();
-    // The old primary returns, and believes for a while that it still is one.
+    // The old primary restarts, and acts as a primary until the sentinels demote it.
     primary.run();
     until("the old primary is a replica", || primary.is_replica());
     node.store_one();
@@ -51,7 +51,7 @@ fn nodes_follow_a_failover_that_an_administrator_starts() {
     node.store_one();
 }
 
-/// Such a primary still answers nodes, but what it stores is lost when it returns.
+/// A replaced primary still responds to nodes, but its writes are lost when it rejoins as a replica.
 #[test]
 fn nodes_leave_a_primary_that_the_sentinels_have_replaced() {
     let (primary, replica) = pair();

@@ -17,11 +17,11 @@ use tempfile::TempDir;
 
 use crate::{node, open};
 
-/// The permissions of a room's user, as documented in `docs/valkey.md`.
+/// The ACL rules for a room's user, as documented in `docs/valkey.md`.
 pub(crate) const RIGHTS: &str = "~chatroom:* +info +config|get +acl|dryrun +eval +evalsha +time +exists +hset +hget \
     +hmget +hgetall +hincrby +hdel +xadd +xrange +xread +xtrim +get +set +expire +persist +unlink +sadd +srem +smembers";
 
-/// A server with a TLS port, and a plain port for the test itself.
+/// A server with a TLS port, and a plaintext port for the test's own connections.
 struct Secure {
     files: TempDir,
     server: TestServer,
@@ -113,7 +113,7 @@ fn a_user_with_the_documented_acl_works_over_tls() {
     drop(node);
     let (opened, _runtime) = open(options).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(opened.snapshots.of.len(), 1);
-    // All commands that the user had no permission for, whether anything failed visibly or not.
+    // The ACL log lists every denied command, even if the denial caused no visible failure.
     let refused: Vec<redis::Value> = redis::cmd("ACL").arg("LOG").query(&mut admin).expect("its log");
     let refused: Vec<_> =
         refused.iter().map(|one| format!("{one:?}")).filter(|one| !one.contains("auth")).collect();
@@ -121,19 +121,20 @@ fn a_user_with_the_documented_acl_works_over_tls() {
 }
 
 #[test]
-fn untrusted_servers_are_refused_with_a_reason() {
+fn untrusted_servers_are_rejected_with_a_reason() {
     let (ours, theirs) = (Authority::default(), Authority::default());
     let trusted = Some(&*ours.certificate);
     let secure = Secure::start(&ours);
     let (address, plain) = (secure.address, secure.server.address());
     let url = |url: String| secure.server.write_url(&url);
-    let is_unavailable = |ca: Option<&str>, message: &str| is_unavailable(secure.options(ca), message);
-    let is_unusable = |ca: Option<&str>, message: &str| match secure.refusal(ca) {
+    let assert_unavailable =
+        |ca: Option<&str>, message: &str| assert_unavailable(secure.options(ca), message);
+    let assert_unusable = |ca: Option<&str>, message: &str| match secure.refusal(ca) {
         OpenError::Unusable(reason) => assert!(reason.contains(message), "{reason}"),
         OpenError::Unavailable(reason) => panic!("only unavailable: {reason}"),
     };
-    is_unavailable(Some(&theirs.certificate), "a CA that is not trusted here");
-    is_unavailable(None, "a CA that is not trusted here");
+    assert_unavailable(Some(&theirs.certificate), "a CA that is not trusted here");
+    assert_unavailable(None, "a CA that is not trusted here");
     for damaged in [
         "",
         "no certificate",
@@ -141,22 +142,22 @@ fn untrusted_servers_are_refused_with_a_reason() {
         "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
         &ours.certificate.replace("END CERTIFICATE", "END"),
     ] {
-        is_unusable(Some(damaged), "does not hold a certificate (PEM)");
+        assert_unusable(Some(damaged), "does not hold a certificate (PEM)");
     }
     url(format!("rediss://{address}/#insecure"));
-    is_unusable(trusted, "ends in #insecure");
+    assert_unusable(trusted, "ends in #insecure");
     url(format!("redis://{plain}"));
-    is_unusable(trusted, "Write rediss:// (two s)");
+    assert_unusable(trusted, "Write rediss:// (two s)");
     url(format!("redis://{address}"));
-    is_unavailable(None, "If so, the URL must begin with rediss://");
+    assert_unavailable(None, "If so, the URL must begin with rediss://");
     url(format!("rediss://{plain}"));
     // Both sides wait for the other to send first.
     let silent = Options { connect_within: Duration::from_secs(1), ..secure.options(trusted) };
-    self::is_unavailable(silent, "If not, the URL must begin with redis://");
+    self::assert_unavailable(silent, "If not, the URL must begin with redis://");
 }
 
-/// Asserts that the store is unavailable at the moment, with this message.
-fn is_unavailable(options: Options, message: &str) {
+/// Asserts that opening the store fails with `OpenError::Unavailable` and a reason that contains `message`.
+fn assert_unavailable(options: Options, message: &str) {
     match open(options).err().expect("refused") {
         OpenError::Unavailable(reason) => assert!(reason.contains(message), "{reason}"),
         OpenError::Unusable(reason) => panic!("unusable: {reason}"),
@@ -164,11 +165,11 @@ fn is_unavailable(options: Options, message: &str) {
 }
 
 #[test]
-fn a_certificate_for_another_name_is_refused() {
+fn a_certificate_for_another_name_is_rejected() {
     let ours = Authority::default();
     let other = ours.issue_until("store.test", 2090);
     let secure = Secure::start_at(reserve(), &other, &ours, "no");
-    is_unavailable(secure.options(Some(&ours.certificate)), "for another name than the one in its URL");
+    assert_unavailable(secure.options(Some(&ours.certificate)), "for another name than the one in its URL");
 }
 
 #[test]
@@ -176,13 +177,13 @@ fn a_self_signed_certificate_is_trusted_when_it_is_configured() {
     let address = reserve();
     let [own, other] = [(); 2].map(|()| Pair::self_signed(&address.ip().to_string()));
     let secure = Secure::start_at(address, &own, &Authority::default(), "no");
-    is_unavailable(secure.options(None), "(caFile; caFrom in a ChatRoom)");
-    is_unavailable(secure.options(Some(&other.certificate)), "(caFile; caFrom in a ChatRoom)");
+    assert_unavailable(secure.options(None), "(caFile; caFrom in a ChatRoom)");
+    assert_unavailable(secure.options(Some(&other.certificate)), "(caFile; caFrom in a ChatRoom)");
     node(secure.options(Some(&own.certificate))).store_one();
 }
 
 #[test]
-fn an_expired_certificate_is_refused() {
+fn an_expired_certificate_is_rejected() {
     let ours = Authority::default();
     let address = reserve();
     let secure = Secure::start_at(address, &ours.issue_until(&address.ip().to_string(), 2020), &ours, "no");
@@ -215,7 +216,7 @@ fn the_ca_can_be_rotated() {
     let mut secure = Secure::start(&old);
     let mut node = node(secure.options(Some(&old.certificate)));
     node.store_one();
-    // Nodes do not write to a server that they do not trust yet, and no node ends because of it.
+    // A node does not write to a server that it does not trust yet, but it keeps running.
     secure.restart_with(&new.issue(&secure.address.ip().to_string()));
     node.wait_until_read_only(Some(Reason::StoreUnreachable));
     secure.write("trusted", &format!("{}{}", old.certificate, new.certificate));
@@ -226,7 +227,7 @@ fn the_ca_can_be_rotated() {
 }
 
 #[test]
-fn invalid_files_do_not_end_a_running_node() {
+fn invalid_files_do_not_stop_a_running_node() {
     let ours = Authority::default();
     let mut secure = Secure::start(&ours);
     let mut node = node(secure.options(Some(&ours.certificate)));

@@ -54,7 +54,7 @@ fn redaction() -> ChannelCommand {
     }
 }
 
-/// The commands of the first release.
+/// Returns a sample of each `ModeChange` variant that existed in the first release.
 pub(crate) fn mode_changes() -> Vec<ModeChange> {
     vec![
         ModeChange::Flag { flag: ChannelFlag::Moderated, set: true },

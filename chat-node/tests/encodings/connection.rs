@@ -1,4 +1,4 @@
-//! Samples of the frames on a connection between two nodes: both hellos, a request and its answer.
+//! Samples of the frames on a connection between two nodes: both hello frames, a request and its response.
 
 use std::{net::Ipv4Addr, time::Duration};
 
@@ -12,7 +12,8 @@ use tokio::{
 
 use crate::list::List;
 
-/// For all timeouts, so that no ping is sent and no connection is closed during the test.
+/// Value of all timeouts and intervals. It is long enough that no ping is sent and no connection is closed
+/// during the test.
 const LONG: Duration = Duration::from_secs(60);
 
 fn node(member: u64) -> Peers {
@@ -33,10 +34,10 @@ fn node(member: u64) -> Peers {
     peers
 }
 
-/// Frame kind of a keepalive, found behind length and number.
+/// Frame kind of a keepalive. In a frame, the kind follows the length and the request number.
 const PING: u8 = 5;
 
-/// Forwards frames up to the next one that is no keepalive; returns that one.
+/// Forwards frames up to and including the next frame that is not a keepalive, and returns that frame.
 async fn forward(from: &mut TcpStream, to: &mut TcpStream) -> Vec<u8> {
     loop {
         let length = from.read_u32().await.expect("a frame");
@@ -50,23 +51,23 @@ async fn forward(from: &mut TcpStream, to: &mut TcpStream) -> Vec<u8> {
     }
 }
 
-/// Lets one node send a request to another one through a proxy; returns the frames.
+/// Sends a request from one node to another through a proxy, and returns the four frames that the proxy saw.
 async fn exchange() -> [Vec<u8>; 4] {
     let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
     let (proxy, server) = (listen().await.expect("bound"), listen().await.expect("bound"));
     let (proxy_address, server_address) =
         (proxy.local_addr().expect("bound"), server.local_addr().expect("bound"));
     tokio::spawn(serve(server, node(2), |_, _| async { Bytes::from_static(b"answer") }));
-    let asking = node(1);
-    asking.set_addresses(MemberId(2), vec![proxy_address.to_string()]);
-    let answer = tokio::spawn(asking.call(MemberId(2), Bytes::from_static(b"request"), LONG));
-    let (mut asks, _) = proxy.accept().await.expect("a connection");
-    let mut answers = TcpStream::connect(server_address).await.expect("connected");
+    let caller = node(1);
+    caller.set_addresses(MemberId(2), vec![proxy_address.to_string()]);
+    let answer = tokio::spawn(caller.call(MemberId(2), Bytes::from_static(b"request"), LONG));
+    let (mut caller_stream, _) = proxy.accept().await.expect("a connection");
+    let mut server_stream = TcpStream::connect(server_address).await.expect("connected");
     let frames = [
-        forward(&mut asks, &mut answers).await,
-        forward(&mut answers, &mut asks).await,
-        forward(&mut asks, &mut answers).await,
-        forward(&mut answers, &mut asks).await,
+        forward(&mut caller_stream, &mut server_stream).await,
+        forward(&mut server_stream, &mut caller_stream).await,
+        forward(&mut caller_stream, &mut server_stream).await,
+        forward(&mut server_stream, &mut caller_stream).await,
     ];
     assert_eq!(answer.await.expect("no panic").as_deref(), Ok(&b"answer"[..]));
     frames

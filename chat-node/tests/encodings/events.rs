@@ -1,4 +1,4 @@
-//! Samples of events, which snapshots contain for clients that resume.
+//! Samples of events. Snapshots contain events so that they can be replayed to clients that resume.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! A list of encoded samples. Each line of its file has the sample's name, its bytes and their
-//! meaning.
+//! A list of encoded samples. In the saved file, each line has a sample's name, its bytes in hexadecimal, and
+//! its `Debug` output.
 
 use std::fmt::{self, Debug, Write};
 
@@ -9,7 +9,7 @@ use serde::{Serialize, de::DeserializeOwned};
 pub(crate) struct List(Vec<Sample>);
 
 struct Sample {
-    /// Identifies the sample in all versions, so it must not depend on the names of types.
+    /// Name that identifies the sample in all versions. It must not depend on the names of Rust types.
     name: String,
     bytes: String,
     /// The value's `Debug` output. It is not compared, since names in it may change.
@@ -17,7 +17,8 @@ struct Sample {
 }
 
 impl List {
-    /// Adds samples of all variants of an enum; `values` must have one of each, in order.
+    /// Adds a sample for each variant of an enum. `values` must contain every variant once, in declaration
+    /// order.
     pub(crate) fn variants<T: Serialize + DeserializeOwned + Debug>(&mut self, name: &str, values: Vec<T>) {
         let count = u8::try_from(values.len()).expect("few variants");
         for (number, value) in (0..count).zip(values) {
@@ -54,8 +55,11 @@ impl List {
         self.0.push(Sample { name: name.to_owned(), bytes: hexadecimal, meaning: format!("{meaning:?}") });
     }
 
-    /// Describes every sample of a release that is encoded differently now. New samples are no
-    /// difference.
+    /// Returns a description of each released sample that is missing or is encoded differently in this
+    /// version.
+    ///
+    /// `released` is the contents of the release's file. Samples that were added after the release are
+    /// ignored.
     pub(crate) fn changes_since(&self, released: &str) -> Vec<String> {
         let changed = |line: &str| {
             let mut parts = line.splitn(3, ' ');

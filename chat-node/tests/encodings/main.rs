@@ -1,8 +1,8 @@
-//! The encodings on disk, in stores and between nodes must be the same as in every release.
+//! Checks that the encodings on disk, in stores and between nodes are the same as in every release.
 //!
-//! They are positional: if a field moves, or a new variant is not the last one, old bytes get
-//! another meaning without an error. So there is a sample of every kind of value, and each release
-//! saves their bytes in `chat-node/tests/releases/VERSION/encodings.txt`.
+//! The encodings are positional. If a field moves, or a new variant is not added last, old bytes silently
+//! change their meaning. These tests therefore encode a sample of every kind of value, and each release saves
+//! the bytes in `chat-node/tests/releases/VERSION/encodings.txt`.
 
 mod commands;
 mod connection;
@@ -37,7 +37,9 @@ fn releases() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases")
 }
 
-/// Calls `changes` with the file of this name of each release; it must return no differences.
+/// Asserts that `changes` reports no differences for the file `name` of any release.
+///
+/// `changes` receives the contents of the file. At least one release must have the file.
 fn assert_unchanged(name: &str, changes: impl Fn(&str) -> Vec<String>) {
     let mut versions = 0;
     for version in fs::read_dir(releases()).expect("the samples") {
@@ -52,8 +54,8 @@ fn assert_unchanged(name: &str, changes: impl Fn(&str) -> Vec<String>) {
 
 #[test]
 fn released_encodings_are_unchanged() {
-    let today = today();
-    assert_unchanged(ENCODINGS, |released| today.changes_since(released));
+    let current = today();
+    assert_unchanged(ENCODINGS, |released| current.changes_since(released));
 }
 
 #[test]
@@ -64,9 +66,9 @@ fn released_keys_are_still_read_and_written() {
 #[test]
 #[ignore = "writes the encodings of a new release; see chat-node/tests/releases/README.md"]
 fn write_encodings() {
-    let place = releases().join(env!("CARGO_PKG_VERSION"));
-    fs::create_dir_all(&place).expect("a directory");
-    fs::write(place.join(ENCODINGS), today().to_string()).expect("written");
+    let release_dir = releases().join(env!("CARGO_PKG_VERSION"));
+    fs::create_dir_all(&release_dir).expect("a directory");
+    fs::write(release_dir.join(ENCODINGS), today().to_string()).expect("written");
     let texts = serde_json::to_string_pretty(&Texts::today()).expect("JSON");
-    fs::write(place.join(TEXTS), texts + "\n").expect("written");
+    fs::write(release_dir.join(TEXTS), texts + "\n").expect("written");
 }

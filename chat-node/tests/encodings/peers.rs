@@ -1,4 +1,4 @@
-//! Samples of the requests and answers between nodes with a replicated log.
+//! Samples of the requests and responses that the nodes of a Raft cluster exchange.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -42,9 +42,9 @@ pub(crate) fn add(list: &mut List) {
         list.bytes(&format!("record-{name}"), &bytes, &payload);
     }
     list.value("vote", &Vote::new_committed(1, 2));
-    let place = LastIncluded {
+    let last_included = LastIncluded {
         last: log_id(1, 2),
         membership: StoredMembership::new(Some(log_id(3, 4)), membership()),
     };
-    list.value("snapshot-place", &place);
+    list.value("snapshot-place", &last_included);
 }

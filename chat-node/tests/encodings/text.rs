@@ -16,7 +16,7 @@ use contract::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Values in which every key is set.
+/// Samples of the configuration file, the status and the control requests, with their optional keys set.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Texts {
     configurations: Vec<NodeConfig>,
@@ -204,7 +204,8 @@ fn status(id: &str) -> NodeStatus {
     }
 }
 
-/// Paths of the keys of a release that this program cannot read or writes differently.
+/// Returns a description of each key in a release's JSON that this version cannot read, or writes back
+/// differently.
 pub(crate) fn misread(released: &str) -> Vec<String> {
     let released: Value = serde_json::from_str(released).expect("JSON");
     let read: Result<Texts, _> = serde_path_to_error::deserialize(&released);
@@ -218,20 +219,26 @@ pub(crate) fn misread(released: &str) -> Vec<String> {
     }
 }
 
-/// Compares two JSON values; additional keys in `today` are no difference.
-fn compare(path: &str, released: &Value, today: &Value, differing: &mut Vec<String>) {
-    match (released, today) {
-        (Value::Object(released), Value::Object(today)) => {
+/// Appends a description of each difference between two JSON values to `differences`. Keys that only
+/// `current` has are ignored.
+fn compare(path: &str, released: &Value, current: &Value, differences: &mut Vec<String>) {
+    match (released, current) {
+        (Value::Object(released), Value::Object(current)) => {
             for (key, value) in released {
-                compare(&format!("{path}.{key}"), value, today.get(key).unwrap_or(&Value::Null), differing);
+                compare(
+                    &format!("{path}.{key}"),
+                    value,
+                    current.get(key).unwrap_or(&Value::Null),
+                    differences,
+                );
             }
         }
-        (Value::Array(released), Value::Array(today)) if released.len() == today.len() => {
-            for (n, (released, today)) in released.iter().zip(today).enumerate() {
-                compare(&format!("{path}[{n}]"), released, today, differing);
+        (Value::Array(released), Value::Array(current)) if released.len() == current.len() => {
+            for (n, (released, current)) in released.iter().zip(current).enumerate() {
+                compare(&format!("{path}[{n}]"), released, current, differences);
             }
         }
-        _ if released == today => {}
-        _ => differing.push(format!("{path} was {released} and is {today}")),
+        _ if released == current => {}
+        _ => differences.push(format!("{path} was {released} and is {current}")),
     }
 }

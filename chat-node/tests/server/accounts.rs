@@ -1,4 +1,5 @@
-//! Accounts over real connections: the same on every node, and those that administrators manage.
+//! Tests accounts over real connections: accounts are shared by all nodes, and administrators can manage
+//! them.
 
 use std::fs;
 
@@ -16,7 +17,7 @@ fn sign_in(node: &Node, nick: &str, password: &str) -> Client {
     client
 }
 
-/// Ann registers on one node and signs in on the other one.
+/// Registers an account on the node `one`, and checks that its owner can sign in on the node `two`.
 fn use_account_on_two_nodes(one: &Node, two: &Node) {
     let mut ann = Client::tcp(one).register("ann", "");
     ann.join("#team");
@@ -49,7 +50,7 @@ fn a_stateful_room_has_one_set_of_accounts() {
     let room = room::Room::new(3);
     let mut nodes = room.run();
     use_account_on_two_nodes(&nodes[0], &nodes[1]);
-    // Whatever node is lost, the others have the accounts.
+    // The accounts survive the loss of the node on which they were registered.
     nodes.remove(0).kill();
     sign_in(&nodes[1], "ann2", "ann:correct-horse").wait(" 001 ");
 }

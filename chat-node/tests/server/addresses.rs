@@ -19,7 +19,7 @@ use crate::{
 
 const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
-/// Starts a node whose address for IRC over TLS is set by its configuration file.
+/// Starts a node whose configuration file sets `address` as the listen address for IRC over TLS.
 fn start(command: Command, address: &str) -> Fixture {
     Fixture::spawn(command, 2090, |keys| {
         format!(
@@ -28,12 +28,12 @@ fn start(command: Command, address: &str) -> Fixture {
     })
 }
 
-/// The port of the node's listener at this address.
+/// Returns the address of the node's TLS listener on `ip`.
 fn at(fixture: &Fixture, ip: IpAddr) -> SocketAddr {
     SocketAddr::new(ip, fixture.node.address("ircs").port())
 }
 
-/// The host that WHOIS shows for a client of this address.
+/// Connects to the node on `ip`, and returns the host that WHOIS shows for the client.
 fn host(fixture: &Fixture, ip: IpAddr) -> String {
     let mut client =
         Client::tls(pki::connect(at(fixture, ip), &fixture.trusting, NAME)).register("somebody", "");
@@ -55,7 +55,7 @@ fn any_address_of_ipv4_is_widened_by_the_environment_alone() {
 
 #[test]
 fn a_kernel_without_ipv6_serves_ipv4() {
-    // The filter is that of the thread and of all processes that it starts.
+    // The seccomp filter applies only to this thread and to the processes that it starts.
     let fixture = std::thread::spawn(|| {
         refuse_ipv6_sockets();
         start(program(), "[::]:0")
@@ -65,8 +65,7 @@ fn a_kernel_without_ipv6_serves_ipv4() {
     assert_eq!(host(&fixture, LOOPBACK[0]), "127.0.0.1");
 }
 
-/// Lets `socket` fail for IPv6 in this thread, as on a kernel that was started with
-/// `ipv6.disable=1`.
+/// Makes the `socket` system call fail for IPv6 in this thread, as on a kernel booted with `ipv6.disable=1`.
 fn refuse_ipv6_sockets() {
     let ipv6 = u64::try_from(libc::AF_INET6).expect("positive");
     let condition = SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, ipv6);

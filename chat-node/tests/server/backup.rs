@@ -25,8 +25,7 @@ use crate::{
     store::{self, RESUMABLE, resume, stream, token},
 };
 
-/// A copy of a data directory that has all files as they were at one moment, like a snapshot of the
-/// volume.
+/// A point-in-time copy of a node's data directory, like a volume snapshot.
 struct Snapshot(TempDir);
 
 impl Snapshot {
@@ -40,7 +39,7 @@ impl Snapshot {
         Self(copy)
     }
 
-    /// Replaces a data directory, which no process uses.
+    /// Replaces the data directory `data` with this snapshot. No process may be using the directory.
     fn restore(self, data: &Path) {
         fs::remove_dir_all(data).expect("the lost data is removed");
         copy_folder(&self.0.path().join("data"), data);
@@ -63,15 +62,20 @@ fn say(client: &mut Client, text: &str) -> String {
     tag(&client.wait(&format!(":{text}.")), "msgid").expect("a msgid").to_owned()
 }
 
-/// A client that was connected when the backup was made, and saw messages that the backup lacks.
+/// A client that was connected when the backup was taken, and afterwards saw messages that are not in the
+/// backup.
 struct Witness {
+    /// The client's resume token.
     token: String,
+    /// The msgid of the first message sent before the backup.
     kept: String,
+    /// The msgid of the last message sent after the backup.
     lost: String,
 }
 
 impl Witness {
-    /// Sends messages before and after `back_up`.
+    /// Populates the room, and sends messages before and after calling `back_up`. Returns the witness and the
+    /// result of `back_up`.
     fn of<T>(node: &Node, back_up: impl FnOnce() -> T) -> (Self, T) {
         community::found(node);
         let mut ann = Client::tcp(node).register("ann", RESUMABLE);
@@ -87,7 +91,10 @@ impl Witness {
         (Self { token, kept, lost }, backup)
     }
 
-    /// Resumes in the restored room, after others have sent more messages than were lost.
+    /// Resumes the session in the restored room, and asserts that exactly the messages after the backup are
+    /// lost.
+    ///
+    /// Another client first sends more messages than were lost, so that the lost log positions are reused.
     fn resumes(self, node: &Node) {
         let mut bob = join(node, "bob");
         let new: Vec<_> = (0..30).map(|n| say(&mut bob, &format!("new {n}"))).collect();
@@ -96,7 +103,7 @@ impl Witness {
         ann.wait("RESUME SUCCESS ann");
         ann.wait("RESUME GAP #lounge ");
         ann.wait("BATCH -");
-        // Her msgids from before the backup are still valid.
+        // The msgids from before the backup are still valid.
         ann.send(&format!("CHATHISTORY AFTER #lounge msgid={} 100", self.kept));
         for n in 1..20 {
             ann.wait(&format!(":kept {n}."));
@@ -158,7 +165,7 @@ fn a_room_of_three_nodes_continues_from_a_snapshot_of_one() {
     ann.resumes(&nodes[2]);
 }
 
-/// A new server with the contents of an RDB file.
+/// Starts a new Valkey server with the contents of an RDB file.
 fn restored_store(rdb: &Path) -> TestServer {
     // With `appendonly yes`, a server ignores an RDB file.
     let mut server = TestServer::start_with(&["--appendonly", "no", "--appendfsync", "always"]);
@@ -179,7 +186,8 @@ fn a_room_continues_in_a_new_store_with_a_backup() {
 
     let restored = restored_store(&rdb);
     room.server.write_url(&format!("redis://{}", restored.address()));
-    // The node knows more than the backup has. It ends, and starts again with what is there.
+    // The node has applied entries that are not in the backup, so it exits. A new node starts from the
+    // restored data.
     assert!(!node.wait().success());
     assert!(node.log_output().contains("came back with another history"), "{}", node.log_output());
     ann.resumes(&room.node());

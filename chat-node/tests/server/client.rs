@@ -19,11 +19,13 @@ use crate::{
     pki::Secure,
 };
 
+/// Maximum number of received lines that are shown when a wait times out.
 const LINES_IN_A_FAILURE: usize = 50;
 
+/// A blocking IRC client for tests. Its methods panic on errors and timeouts.
 pub(crate) struct Client {
     wire: Wire,
-    /// Time limit of a whole wait, however many lines arrive meanwhile.
+    /// Timeout of a whole wait. Lines that arrive during the wait do not extend it.
     timeout: Duration,
     retry: RetryState,
 }
@@ -72,11 +74,12 @@ impl Write for Stream {
     }
 }
 
-/// How the server ended a connection.
+/// The way in which the server closed a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
+    /// The connection was closed without a WebSocket close code.
     Closed,
-    /// WebSocket close code and reason.
+    /// The server sent a WebSocket close frame with this code and reason.
     Code(u16, String),
 }
 
@@ -97,12 +100,12 @@ impl Client {
         client
     }
 
-    /// IRC over an open TCP connection.
+    /// Creates a client that speaks plaintext IRC over an open TCP connection.
     pub(crate) fn plain(stream: TcpStream) -> Self {
         Self::over(Wire::Tcp(BufReader::new(Stream::Plain(stream))))
     }
 
-    /// IRC over TLS.
+    /// Creates a client that speaks IRC over a TLS connection.
     pub(crate) fn tls(stream: Secure) -> Self {
         Self::over(Wire::Tcp(BufReader::new(Stream::Tls(Box::new(stream)))))
     }
@@ -113,8 +116,9 @@ impl Client {
         Self::upgraded(Stream::Plain(stream), &format!("ws://{}/irc", node.web), protocol)
     }
 
-    /// A WebSocket over an open TCP connection, whose request has these headers as well; the status
-    /// code if it is refused.
+    /// Opens a WebSocket over a TCP connection, with extra `headers` in the upgrade request.
+    ///
+    /// Returns the HTTP status code as the error if the server rejects the upgrade.
     pub(crate) fn websocket_with(
         stream: TcpStream,
         headers: &[(&'static str, &'static str)],
@@ -131,7 +135,7 @@ impl Client {
         }
     }
 
-    /// A WebSocket over TLS.
+    /// Opens a WebSocket with the given subprotocol over a TLS connection.
     pub(crate) fn secure_websocket(stream: Secure, protocol: &'static str) -> Self {
         Self::upgraded(Stream::Tls(Box::new(stream)), "wss://chat.test/irc", protocol)
     }
@@ -162,7 +166,7 @@ impl Client {
         self
     }
 
-    /// The texts of the latest messages.
+    /// Returns the texts of the latest 100 messages in the history of `target`, oldest first.
     pub(crate) fn history(&mut self, target: &str) -> Vec<String> {
         self.send(&format!("CHATHISTORY LATEST {target} * 100"));
         self.wait("BATCH +");
@@ -191,7 +195,7 @@ impl Client {
         }
     }
 
-    /// Sends the close frame of a WebSocket, or the `close_notify` of TLS.
+    /// Sends a WebSocket close frame, or a TLS `close_notify` alert. Panics on a plain TCP connection.
     pub(crate) fn say_goodbye(&mut self) {
         match &mut self.wire {
             Wire::WebSocket(socket) => socket.close(None).expect("sent"),
@@ -222,15 +226,17 @@ impl Client {
         }
     }
 
-    /// The next line, or how the connection ended. A wait for a certain line uses [`Self::read_until`], since each call
-    /// of this function has a deadline of its own.
+    /// Returns the next line, or the way in which the server closed the connection.
+    ///
+    /// To wait for a specific line, use [`Self::read_until`] instead of a loop: each call of this function
+    /// starts a new timeout.
     #[track_caller]
     pub(crate) fn receive(&mut self) -> Result<String, End> {
         let (mut lines, end) = self.read("a line", |_, _| true);
         end.map_or_else(|| Ok(lines.remove(0)), Err)
     }
 
-    /// Reads until a line contains this text; returns the line. Answers PINGs.
+    /// Reads until a line contains `part`, and returns that line. Replies to PINGs while it waits.
     #[track_caller]
     pub(crate) fn wait(&mut self, part: &str) -> String {
         self.wait_any(&[part])
@@ -243,8 +249,9 @@ impl Client {
         lines.pop().expect("the last line")
     }
 
-    /// Reads up to the line that `is_last` accepts and `what` describes; returns all lines. Answers the PINGs
-    /// before it.
+    /// Reads until `is_last` accepts a line, and returns all lines read. Replies to PINGs before that line.
+    ///
+    /// `what` describes the expected line in the panic message.
     #[track_caller]
     pub(crate) fn read_until(&mut self, what: &str, mut is_last: impl FnMut(&str) -> bool) -> Vec<String> {
         let (lines, end) = self.read(what, |client, line| {
@@ -258,22 +265,24 @@ impl Client {
         lines
     }
 
-    /// Answers the line if it is a PING.
+    /// Sends a PONG if `line` is a PING.
     pub(crate) fn answer_ping(&mut self, line: &str) {
         if let Some(token) = line.strip_prefix("PING ") {
             self.send(&format!("PONG {token}"));
         }
     }
 
-    /// Reads until the connection ends; returns the remaining lines and how it ended.
+    /// Reads until the server closes the connection. Returns the remaining lines and the way in which it was
+    /// closed.
     #[track_caller]
     pub(crate) fn rest(&mut self) -> (Vec<String>, End) {
         let (lines, end) = self.read("the end of the connection", |_, _| false);
         (lines, end.expect("no line is the last"))
     }
 
-    /// Reads up to the last line or the end of the connection. One deadline covers all lines: the server's PINGs
-    /// would renew a timeout for each.
+    /// Reads lines until `is_last` returns `true` or the connection is closed.
+    ///
+    /// One deadline covers all lines, because the server's PINGs would keep resetting a per-line timeout.
     #[track_caller]
     fn read(
         &mut self,
@@ -319,7 +328,7 @@ impl Client {
 }
 
 impl Wire {
-    /// The next line; `None` after the socket's timeout or a WebSocket control frame.
+    /// Reads the next line. Returns `None` if the read times out or a WebSocket control frame arrives.
     fn next(&mut self) -> Result<Option<String>, End> {
         match self {
             Self::Tcp(stream) => {
@@ -356,7 +365,7 @@ impl Wire {
     }
 }
 
-/// The value of a message tag.
+/// Returns the value of the IRCv3 message tag `name` in `line`.
 pub(crate) fn tag<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     let tags = line.strip_prefix('@')?.split(' ').next()?;
     tags.split(';').find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='))

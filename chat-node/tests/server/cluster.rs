@@ -15,12 +15,12 @@ use crate::{
     store::{RESUMABLE, resume, token},
 };
 
-/// Asks a node to remove a member; returns the status code.
+/// Asks a node to remove a Raft member, and returns the HTTP status code.
 fn remove(node: SocketAddr, member: &str) -> u16 {
     admin(node).request(Method::DELETE, &format!("/v1/members/{member}"), "").expect("an answer").0.as_u16()
 }
 
-/// The number of the node that leads a shard.
+/// Waits until `shard` has a leader, and returns the leader's index in `room.node_specs`.
 fn leader(room: &Room, shard: usize) -> usize {
     let node_specs = &room.node_specs;
     eventually("the shard has a leader", || {
@@ -147,7 +147,7 @@ fn a_removed_member_rejoins_under_a_new_id() {
     });
     exchange_message(&mut clients, 1, "two of us");
 
-    // Without its data it comes back as a new member.
+    // Without its data directory, the node rejoins as a new member.
     fs::remove_dir_all(&room.node_specs[2].data).expect("removed");
     let again = room.start(2).ready();
     assert_ne!(status(room.node_specs[2].admin).expect("a status").member, id);
@@ -171,7 +171,7 @@ fn a_leaving_voter_stays_while_quorum_needs_it() {
         status(leaving)?.cluster.filter(|cluster| cluster.membership == Membership::Leaving)
     });
     assert_eq!(remove(admin, &id), 200, "a repeated removal must succeed");
-    // Without this node there is no majority, so it must stay. Wait longer than a membership change
+    // The leaving node must stay, because there is no quorum without it. Wait longer than a membership change
     // takes.
     std::thread::sleep(std::time::Duration::from_secs(2));
     exchange_message(&mut clients, 0, "two are a majority of three");
@@ -208,7 +208,7 @@ pub(crate) fn run_rescue_command(arguments: &[&str]) -> (bool, String) {
     (output.status.success(), String::from_utf8(output_text).expect("text"))
 }
 
-/// Runs the command with which the report of `chat-node rescue` ends.
+/// Runs the command that is suggested at the end of the report of `chat-node rescue`.
 pub(crate) fn run_reported_command(report: &str) {
     let command = report.lines().find_map(|line| line.strip_prefix("  chat-node rescue "));
     let command = command.unwrap_or_else(|| panic!("no command in {report}"));
@@ -305,6 +305,6 @@ fn a_node_without_clients_needs_little_memory() {
     let status = fs::read_to_string(format!("/proc/{}/status", nodes[0].pid())).expect("it runs");
     let own = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("Linux reports it");
     let kibibytes: u64 = own.trim().trim_end_matches(" kB").parse().expect("a number");
-    // An optimised program needs less.
+    // The limit is for a debug build. An optimized build needs less.
     assert!(kibibytes < 20 << 10, "the node has allocated {kibibytes} KiB");
 }

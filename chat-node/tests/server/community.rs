@@ -1,5 +1,4 @@
-//! Data that has to last through rollouts, failures and restores: accounts, registered channels, and what people
-//! wrote to each other.
+//! Data that must survive rollouts, failures and restores: accounts, registered channels and messages.
 
 use crate::{
     client::{Client, tag},
@@ -11,7 +10,7 @@ use crate::{
 const CAPABILITIES: &str = "message-tags batch server-time echo-message draft/chathistory draft/read-marker \
     draft/multiline draft/message-redaction draft/event-playback soju.im/search chatroom.dev/preferences";
 
-/// Two people register, one of them a channel, and write to each other. Then they leave.
+/// Creates two accounts, a registered channel, and channel and direct messages. Both clients then quit.
 pub(crate) fn found(node: &Node) {
     until("the room reaches its feature level", || node.status().feature_level >= 5);
     let [mut ada, mut bea] = ["ada", "bea"].map(|nick| {
@@ -45,7 +44,7 @@ pub(crate) fn found(node: &Node) {
     }
 }
 
-/// Checks that all of it is still there.
+/// Asserts that everything that [`populate`] created is still in the room.
 pub(crate) fn is_whole(node: &Node) {
     let mut stranger = Client::tcp(node);
     stranger.send("NICK ada\r\nUSER test 0 * :A test");

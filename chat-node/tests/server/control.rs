@@ -23,7 +23,8 @@ struct Fixture {
     node: Node,
 }
 
-/// The `listeners` section of the configuration, with a control port at this address.
+/// Writes the certificate files, and returns a `listeners` configuration section with a control port at
+/// `address`.
 fn listeners(data: &Path, authority: &Authority, address: SocketAddr) -> String {
     let keys = Mount::new(data.join("secret"), &authority.issue(NAME)).keys();
     let ca = data.join("ca.crt");
@@ -40,8 +41,8 @@ impl Fixture {
         Self { data, authority, node }
     }
 
-    fn ask(&self, own: Option<&Pair>, path: &str) -> std::io::Result<(u16, String)> {
-        let config = client_config(&self.authority.certificate, own);
+    fn ask(&self, client_certificate: Option<&Pair>, path: &str) -> std::io::Result<(u16, String)> {
+        let config = client_config(&self.authority.certificate, client_certificate);
         https(pki::connect(self.node.address("control"), &config, NAME), path)
     }
 }
@@ -101,7 +102,7 @@ fn the_control_port_reports_an_unreachable_store() {
     let operator = authority.issue("operator.test");
     let ask =
         |own| https(pki::connect(control, &client_config(&authority.certificate, own), NAME), "/v1/status");
-    // While it waits for its store, the node closes slow connections: try again.
+    // While the node waits for its store, it closes slow connections, so the request is retried.
     let (status, answer) = eventually("the control port answers", || ask(Some(&operator)).ok());
     assert!(status == 200 && answer.contains("waiting for the store"), "{status} {answer}");
     assert!(ask(None).is_err());

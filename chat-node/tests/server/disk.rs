@@ -9,8 +9,10 @@ use crate::{
     node::{NO_RATE_LIMIT, Node, eventually, program, temp_dir, until},
 };
 
-/// A command that runs the node with a small file system at `data_dir`, in a mount namespace that
-/// ends with the process. An ordinary user gets it within a user namespace.
+/// Returns a command that runs the node with a small tmpfs mounted at `data_dir`.
+///
+/// The mount is in a mount namespace that disappears with the process. Without root, a user namespace is
+/// created as well.
 pub(crate) fn on_small_disk(data_dir: &Path, megabytes: u32) -> Command {
     let namespaces = [&["--mount"][..], &["--map-root-user", "--mount"]]
         .into_iter()
@@ -32,7 +34,7 @@ fn a_full_disk_refuses_writes_and_recovers() {
     fill_and_free(200);
 }
 
-/// The smallest reasonable size of a volume, on which the log uses smaller segments.
+/// Uses the smallest reasonable volume size, at which the write-ahead log uses smaller segments.
 #[test]
 fn a_small_disk_recovers_as_well() {
     fill_and_free(64);
@@ -52,17 +54,17 @@ fn fill_and_free(megabytes: u32) {
     let inside = Path::new("/proc").join(node.pid().to_string()).join("root");
     let filler = inside.join(data_dir.strip_prefix("/").expect("absolute")).join("filler");
     fs::write(&filler, vec![0_u8; 1 << 20]).expect("there is space for the first MiB");
-    let mut taken = 1_usize;
+    let mut filled_mib = 1_usize;
     while fs::OpenOptions::new()
         .append(true)
         .open(&filler)
         .and_then(|mut file| std::io::Write::write_all(&mut file, &vec![0_u8; 1 << 20]))
         .is_ok()
     {
-        taken += 1;
-        assert!(taken < 400, "the small disk does not become full");
+        filled_mib += 1;
+        assert!(filled_mib < 400, "the small disk does not become full");
     }
-    // Large messages, since the current log segment still has space that was allocated before.
+    // Send large messages, because the current log segment still has preallocated space.
     let tags = format!("+filler={}", "x".repeat(4000));
     let mut sent = 0;
     client.disable_retries();
@@ -91,7 +93,7 @@ fn fill_and_free(megabytes: u32) {
 
     fs::remove_file(&filler).expect("removed");
     until("the node serves again", || node.status().state == NodeState::Serving);
-    // A refused client tries again until its message is stored.
+    // Retry until the message is stored, as a real client would.
     until("a message is stored again", || {
         client.send("PRIVMSG #lounge :after");
         let answer = client.wait_any(&[":after", "READ_ONLY"]);

@@ -1,4 +1,5 @@
-//! Nodes of a busy stateless room sleep unless their clients read, and no client notices.
+//! Tests hints, which wake only the nodes whose clients receive a message. The other nodes of a busy
+//! stateless room sleep, and no client may notice.
 
 use crate::{
     backup::commands::{backup, outcome, restore},
@@ -54,7 +55,8 @@ impl Talker {
         tag(&echo, "msgid").expect("a msgid").clone_into(&mut self.last_msgid);
     }
 
-    /// Talks until the node's workers wake for less than half of the messages, then sends one more.
+    /// Sends messages until the workers of `node` wake up for fewer than half of them, then sends one more
+    /// message.
     fn put_to_sleep(&mut self, node: &Node) {
         let turns = || node.metric("chat_turn_seconds_count");
         until("a node without a reader sleeps", || {
@@ -66,7 +68,7 @@ impl Talker {
     }
 }
 
-/// A further client of Ann.
+/// Signs in to Ann's account with a second client.
 fn phone(node: &Node) -> Client {
     let mut client = Client::tcp(node);
     client.send("PASS correct-horse");
@@ -85,7 +87,8 @@ fn every_reader_wakes_its_node<S: Store>() {
     bob.join("#team");
     ann.client.wait("bob!");
     let late = || nodes.iter().map(|node| node.metric(LATE)).sum::<f64>();
-    // The timer may be just ahead of a hint.
+    // The fallback timer may fire just before a hint arrives, so the round is repeated until no delivery is
+    // late.
     until("no reader waits for the timer", || {
         let before = late();
         for target in ["#team", "bob", "#team", "bob"] {
@@ -138,7 +141,7 @@ fn the_backup_of_a_sleeping_node_has_the_last_message<S: Store>() {
     let mut room = RoomOn::<S>::new();
     let (one, two) = (room.node(), room.node_with("listeners: {backupsOnAdmin: true}\n"));
     let mut ann = Talker::on(&one, "ann");
-    // The timer may find the message first.
+    // Repeat the check, because the fallback timer may deliver the message before the backup starts.
     for _ in 0..3 {
         let directory = temp_dir();
         let (folder, data) = (directory.path().join("backups"), directory.path().join("data"));
@@ -152,7 +155,10 @@ fn the_backup_of_a_sleeping_node_has_the_last_message<S: Store>() {
     }
 }
 
-/// Bob comes first: a node that has registered Ann has read the directory up to her, and so knows him.
+/// Registers Bob and then Ann, and returns Ann's and Bob's clients.
+///
+/// The order matters: a node that has registered Ann has read the directory shard up to her entry, so it also
+/// knows Bob.
 fn ann_and_bob(of_ann: &Node, of_bob: &Node) -> (Talker, Client) {
     let bob = Client::registered(of_bob, "bob");
     (Talker::on(of_ann, "ann"), bob)
@@ -168,7 +174,7 @@ fn a_message_whose_hint_is_lost_arrives_and_is_counted() {
     let (one, mut two) = (room.node(), room.node());
     let (mut ann, mut bob) = ann_and_bob(&one, &two);
     until("both nodes can get hints", || streams(&room).len() == 3);
-    // A stream takes nothing after the highest id.
+    // Block the hints: a Valkey stream rejects all appends once it has an entry with the highest possible ID.
     let all = streams(&room).into_iter().find(|key| key.ends_with("all")).expect("a stream for all");
     let _: String = room.server.execute("XADD", &[&all, &format!("{0}-{0}", u64::MAX), "", ""]);
     until("a late delivery is counted", || {

@@ -1,4 +1,5 @@
-//! History outside memory: in every store, through a backup, and between the members of a replicated room.
+//! Tests history that is stored in segments: in every store, through a backup, and between the members of a
+//! Raft cluster.
 
 use std::{
     collections::BTreeSet,
@@ -27,14 +28,15 @@ use crate::{
 
 const CAPABILITIES: &str =
     "message-tags echo-message batch draft/chathistory labeled-response standard-replies";
-/// Enough for a segment of several chunks, which a node that does not lead has to notice too.
+/// Number of messages to send. They fill a history segment of several chunks, which a node that is not the
+/// leader must also notice.
 const MESSAGES: usize = 6_500;
 
 on_every_store! {
-    every_node_pages_through_segments_and_so_does_a_restored_room
-    damage_in_a_store_is_named_and_fails_only_its_pages
+    history_segments_are_readable_on_every_node_and_after_a_restore
+    corruption_in_a_store_is_logged_and_fails_only_the_affected_pages
     older_pages_fail_visibly_until_the_store_is_back
-    a_busy_room_rolls_into_segments_without_a_refusal
+    a_busy_room_upgrades_to_segments_without_rejecting_messages
 }
 
 fn member(node: &Node, nick: &str) -> Client {
@@ -44,7 +46,8 @@ fn member(node: &Node, nick: &str) -> Client {
     client
 }
 
-/// Each message has 4 KB, of which a quarter does not compress.
+/// Sends a message to `#lounge` for each of `numbers`. Each message has 4 KB, of which a quarter is
+/// incompressible.
 fn talk(client: &mut Client, numbers: std::ops::Range<usize>) {
     let (mut random, padding) = (numbers.start as u64, "x".repeat(3_000));
     for n in numbers.clone() {
@@ -60,7 +63,7 @@ fn talk(client: &mut Client, numbers: std::ops::Range<usize>) {
     }
 }
 
-/// The numbers of all messages, from a client that pages back to the first one.
+/// Pages backwards through the whole history of `#lounge`, and returns the message numbers, oldest first.
 fn read_all(node: &Node, nick: &str) -> Vec<usize> {
     let mut client = Client::tcp(node).register(nick, CAPABILITIES);
     client.join("#lounge");
@@ -83,11 +86,11 @@ fn assert_has_all(node: &Node, nick: &str, count: usize) {
     assert!(read.iter().copied().eq(0..count), "{} messages from {:?} on", read.len(), read.first());
 }
 
-const DECLARED: &str = "chat: {channels: [{name: '#lounge'}]}\n";
+const LOUNGE_YAML: &str = "chat: {channels: [{name: '#lounge'}]}\n";
 
-fn every_node_pages_through_segments_and_so_does_a_restored_room<S: Store>() {
+fn history_segments_are_readable_on_every_node_and_after_a_restore<S: Store>() {
     let (mut room, folder) = (RoomOn::<S>::new(), temp_dir());
-    let lines = format!("{DECLARED}listeners: {{backupsOnAdmin: true}}\n");
+    let lines = format!("{LOUNGE_YAML}listeners: {{backupsOnAdmin: true}}\n");
     let (one, two) = (room.node_with(&lines), room.node_with(&lines));
     let mut ann = member(&two, "ann");
     talk(&mut ann, 0..MESSAGES);
@@ -111,13 +114,13 @@ fn every_node_pages_through_segments_and_so_does_a_restored_room<S: Store>() {
     let mut command = restore(folder.path().join("backups"), &folder.path().join("data"), &restored.config());
     outcome(&mut command).expect("restored");
     assert!(was_cut.load(Ordering::Relaxed), "the restore has lost its connection");
-    assert_has_all(&restored.node_with(DECLARED), "eve", MESSAGES);
+    assert_has_all(&restored.node_with(LOUNGE_YAML), "eve", MESSAGES);
 }
 
 fn with_small_segments<S: Store>(room: &RoomOn<S>) -> (Node, TempDir) {
     let (mut command, data) = (program(), temp_dir());
     command.env("CHAT_TEST_SMALL_SEGMENTS", "1");
-    (Node::spawn(command, &data.path().join("node"), &format!("{DECLARED}{}", room.config())), data)
+    (Node::spawn(command, &data.path().join("node"), &format!("{LOUNGE_YAML}{}", room.config())), data)
 }
 
 fn older_pages_fail_visibly_until_the_store_is_back<S: Store>() {
@@ -125,7 +128,7 @@ fn older_pages_fail_visibly_until_the_store_is_back<S: Store>() {
     let (node, _data) = with_small_segments(&room);
     talk(&mut member(&node, "ann"), 0..100);
     until("more is stored than memory keeps", || node.metric("chat_history_stored_bytes") > 40e3);
-    // Its worker may not have dropped them yet.
+    // Restart the node, because its worker may still have the stored messages in memory.
     stop(node);
     let (node, _data) = with_small_segments(&room);
     let mut bob = member(&node, "bob");
@@ -141,14 +144,14 @@ fn older_pages_fail_visibly_until_the_store_is_back<S: Store>() {
     assert_eq!(node.metric("chat_history_damaged_chunks"), 0.0);
 }
 
-fn a_busy_room_rolls_into_segments_without_a_refusal<S: Store>() {
+fn a_busy_room_upgrades_to_segments_without_rejecting_messages<S: Store>() {
     let mut room = RoomOn::<S>::new();
-    let earlier = room.node_with(&format!("{DECLARED}featureLevel: 4\n"));
+    let earlier = room.node_with(&format!("{LOUNGE_YAML}featureLevel: 4\n"));
     let (node, _data) = with_small_segments(&room);
     let mut ann = Client::tcp(&node).register("ann", CAPABILITIES);
     ann.join("#lounge");
     ann.disable_retries();
-    // Short ones, since a channel has only 8 MiB at level 4.
+    // Send short messages, because a channel's history is limited to 8 MiB at feature level 4.
     let mut count = 0;
     let mut say = |more| {
         (count..count + more).for_each(|n| ann.send(&format!("PRIVMSG #lounge :{n}.")));
@@ -165,10 +168,10 @@ fn a_busy_room_rolls_into_segments_without_a_refusal<S: Store>() {
     });
     say(50);
     assert_has_all(&node, "bob", count);
-    assert_has_all(&room.node_with(DECLARED), "cyd", count);
+    assert_has_all(&room.node_with(LOUNGE_YAML), "cyd", count);
 }
 
-fn damage_in_a_store_is_named_and_fails_only_its_pages<S: Store>() {
+fn corruption_in_a_store_is_logged_and_fails_only_the_affected_pages<S: Store>() {
     let mut room = RoomOn::<S>::new();
     let (node, _data) = with_small_segments(&room);
     let mut away = member(&node, "away");
@@ -182,7 +185,7 @@ fn damage_in_a_store_is_named_and_fails_only_its_pages<S: Store>() {
     until("messages have left memory", || node.metric("chat_history_stored_bytes") > 0.0);
     stop(node);
     room.server.damage_history();
-    let node = room.node_with(DECLARED);
+    let node = room.node_with(LOUNGE_YAML);
     until("the damage is named", || node.log_output().contains("history is damaged"));
     until("it is counted", || node.metric("chat_history_damaged_chunks") > 0.0);
     let mut bob = member(&node, "bob");
@@ -198,7 +201,8 @@ fn damage_in_a_store_is_named_and_fails_only_its_pages<S: Store>() {
         let answer = bob.wait_any(&["FAIL", " PRIVMSG "]);
         assert!(answer.contains(expected), "{answer}");
     }
-    // Its test server writes a new stream, in which the absence begins after the messages.
+    // To corrupt the data, the JetStream test server writes a new stream. In that stream, the user's absence
+    // starts after the messages.
     if S::KIND == "jetstream" {
         return;
     }
@@ -208,7 +212,9 @@ fn damage_in_a_store_is_named_and_fails_only_its_pages<S: Store>() {
     assert!(playback.contains("#lounge: Messages that you may have missed are not shown"), "{playback}");
 }
 
-/// The first client of the store that sends so many bytes loses its connection.
+/// Puts a proxy in front of the store that closes the first connection to send `bytes` bytes.
+///
+/// The returned flag is set once a connection has been closed.
 fn cut_once(server: &impl StoreServer, bytes: u64) -> Arc<AtomicBool> {
     let (address, was_cut) = (server.address(), Arc::new(AtomicBool::new(false)));
     let cut = Arc::clone(&was_cut);
@@ -225,7 +231,7 @@ fn cut_once(server: &impl StoreServer, bytes: u64) -> Arc<AtomicBool> {
     was_cut
 }
 
-/// The files of a member with messages of #lounge.
+/// Returns the paths of the chunk files in which node `n` stores the messages of `#lounge`.
 fn chunks(room: &Room, n: usize) -> BTreeSet<PathBuf> {
     let prefix = format!("chunk-{:05}-", channel_shard("#lounge", 2).0);
     let files = fs::read_dir(&room.config(n).data).expect("listed").map(|file| file.expect("a file"));
@@ -243,7 +249,7 @@ fn stop(mut node: Node) {
 
 fn replicated_room() -> (Room, Vec<Node>, Client) {
     let mut room = Room::new(3);
-    room.shared = crate::room::config_with(&format!("network: lounge\n{DECLARED}"));
+    room.shared = crate::room::config_with(&format!("network: lounge\n{LOUNGE_YAML}"));
     let nodes = room.run();
     let mut ann = member(&nodes[0], "ann");
     talk(&mut ann, 0..1_000);
@@ -256,7 +262,7 @@ fn a_member_that_was_away_keeps_its_segments_and_gets_the_later_ones() {
     stop(nodes.pop().expect("three"));
     let own = chunks(&room, 2);
     assert!(!own.is_empty());
-    // More than the others keep in their logs.
+    // Write more entries than the other members retain in their logs.
     talk(&mut ann, 1_000..10_000);
     let node = room.start(2).ready();
     assert_has_all(&node, "bob", 10_000);

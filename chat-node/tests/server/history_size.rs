@@ -1,4 +1,5 @@
-//! The limit on the size of history is the only one besides age and count, and the node says when it bites.
+//! Tests that history is limited only by size, age and message count, and that the node reports when the size
+//! limit is reached.
 
 use std::fs;
 

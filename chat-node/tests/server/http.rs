@@ -1,4 +1,4 @@
-//! HTTP on the web port, and on the IRC port, which must refuse it.
+//! HTTP on the web port, and on the IRC port, which must reject it.
 
 use crate::{
     client::{Client, End},

@@ -1,4 +1,4 @@
-//! People sign in with the tokens of an identity provider, which the tests run themselves.
+//! Tests sign-in with tokens from a mock OpenID Connect identity provider.
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -28,15 +28,19 @@ use crate::{
     pki::{Authority, Pair},
 };
 
-/// Serves its configuration, its keys and its endpoints over HTTPS, and signs tokens.
+/// A mock OpenID Connect provider. It signs tokens, and serves its discovery document, keys and endpoints
+/// over HTTPS.
 pub(crate) struct Provider {
     pub(crate) issuer: String,
-    /// The last one signs.
+    /// The published keys. Tokens are signed with the last key.
     keys: Arc<Mutex<Vec<EcdsaKeyPair>>>,
     user_info: Arc<Mutex<String>>,
 }
 
-/// The answer of the token endpoint, whose ID token is the code. Like Okta, it takes the client's ID in one place only.
+/// Returns the body of the token endpoint's response, with the authorization code as the ID token.
+///
+/// Like Okta, the endpoint requires the client ID in either the `Authorization` header or the form, but not
+/// in both.
 fn tokens_for(head: &str, form: &str) -> String {
     let code = form.split('&').find_map(|pair| pair.strip_prefix("code=")).unwrap_or_default();
     if head.contains("authorization: Basic ") == form.contains("client_id=chat") {
@@ -54,7 +58,7 @@ fn new_key() -> EcdsaKeyPair {
     EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random).expect("valid")
 }
 
-/// Its members in the order of a JWK (RFC 7517).
+/// Returns the public key as a JSON Web Key (RFC 7517), with `number` as its key ID.
 fn public_key(number: usize, key: &EcdsaKeyPair) -> String {
     let [x, y] = [1..33, 33..65].map(|part| URL_SAFE_NO_PAD.encode(&key.public_key().as_ref()[part]));
     format!(r#"{{"kty":"EC","crv":"P-256","kid":"{number}","use":"sig","alg":"ES256","x":"{x}","y":"{y}"}}"#)
@@ -123,7 +127,7 @@ impl Provider {
                 };
                 let head =
                     format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", body.len());
-                // A client that has gone away needs no answer.
+                // Ignore write errors: the client may have disconnected.
                 let _ = stream.get_mut().write_all(format!("{head}{body}").as_bytes());
             }
         });
@@ -138,7 +142,7 @@ impl Provider {
         self.keys.lock().expect("not poisoned").clear();
     }
 
-    /// A token for the client `chat` that is valid for so many seconds.
+    /// Returns a signed ID token for the client `chat` that expires in `seconds` seconds.
     pub(crate) fn token(&self, subject: &str, username: &str, seconds: i64) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs() as i64;
         let (issuer, until) = (&self.issuer, now + seconds);
@@ -161,7 +165,8 @@ fn sign_in(node: &Node, token: &str) -> (Client, String) {
     sign_in_at(node.irc, token)
 }
 
-/// Signs in before the registration. Returns the client and the server's reply to the token.
+/// Connects and signs in with `token`, without completing IRC registration. Returns the client and the
+/// server's reply.
 pub(crate) fn sign_in_at(address: SocketAddr, token: &str) -> (Client, String) {
     let mut client = Client::connect(address);
     client.send("CAP LS 302");
@@ -169,7 +174,7 @@ pub(crate) fn sign_in_at(address: SocketAddr, token: &str) -> (Client, String) {
     (client, reply)
 }
 
-/// Returns the server's reply to the token.
+/// Sends `token` with SASL OAUTHBEARER, and returns the server's success (900) or failure (904) reply.
 pub(crate) fn authenticate(client: &mut Client, token: &str) -> String {
     client.send("AUTHENTICATE OAUTHBEARER");
     client.wait("AUTHENTICATE +");

@@ -1,4 +1,4 @@
-//! Clients that leave at once, and those that leave before it is their turn.
+//! Tests clients that disconnect right after sending, or before the node has processed their commands.
 
 mod last_lines;
 
@@ -27,15 +27,18 @@ fn one_liners_of_build_servers_arrive_every_time() {
         let lines = format!(
             "NICK ci{n}\\r\\nUSER ci 0 * :ci\\r\\nJOIN #builds\\r\\nPRIVMSG #builds :build {n}\\r\\n"
         );
-        // One write. Bash's own printf writes line by line, and its kernel may discard the last one.
+        // `env printf` makes a single write. Bash's built-in `printf` writes line by line, and the kernel may
+        // discard the last line on close.
         let line = format!("env printf '{lines}{end}' {way}");
         fixtures::output(Command::new("bash").args(["-c", &line]));
         bob.wait(&format!("PRIVMSG #builds :build {n}"));
     }
 }
 
-/// The client's kernel keeps a line until the one before is acknowledged (Nagle's algorithm), and discards it if
-/// the client closes with unread replies.
+/// Tests a client that writes line by line and then closes its socket.
+///
+/// The client's kernel holds back a line until the previous line is acknowledged (Nagle's algorithm). It
+/// discards that line if the client closes the socket with unread replies.
 #[test]
 fn a_script_that_writes_line_by_line_after_the_welcome_is_heard() {
     let node = Node::temporary_with("workers: 1");
@@ -46,7 +49,8 @@ fn a_script_that_writes_line_by_line_after_the_welcome_is_heard() {
         script.set_read_timeout(Some(TIMEOUT)).expect("set");
         script.write_all(format!("NICK ci{n}\r\nUSER ci 0 * :ci\r\n").as_bytes()).expect("sent");
         script.peek(&mut [0]).expect("the welcome");
-        // The only worker answers this in a later turn, so it is done with the script's socket.
+        // The only worker replies to this PING in a later iteration of its event loop, so by then it is done
+        // with the script's socket.
         bob.send("PING later");
         bob.wait("PONG");
         node.signal(Signal::STOP);
@@ -109,7 +113,7 @@ fn who_never_read_the_token_gets_the_nick_back() {
     let mut bob = Client::registered(&node, "bob");
     bob.send("MONITOR + ann");
     bob.wait(" 731 ");
-    // A client that has waited for too long in a crowd, and tries again.
+    // Simulate a client that gives up on an overloaded node, and then connects again.
     let mut ann = Client::tcp(&node);
     for line in [&format!("CAP REQ :{RESUMABLE}"), "NICK ann", "USER ann 0 * :Ann", "CAP END"] {
         ann.send(line);

@@ -14,7 +14,6 @@ use crate::{
 const RESUMABLE: &str =
     "message-tags batch echo-message draft/chathistory chatroom.dev/resume chatroom.dev/id";
 
-/// The texts of the newest messages of a channel.
 #[test]
 fn a_drain_disconnects_clients_and_exits_with_zero() {
     let mut node = Node::temporary();

@@ -13,7 +13,8 @@ fn a_full_node_refuses_clients_until_one_leaves() {
     let node = Node::temporary_with(&limits("maxConnections: 2"));
     let first = Client::registered(&node, "first");
     let _second = Client::registered(&node, "second");
-    // The last place is for clients that return, which this one may be.
+    // The last connection slot is reserved for clients that resume. The node cannot know yet that this client
+    // will not.
     let mut newcomer = Client::tcp(&node);
     let (lines, end) = Client::tcp(&node).rest();
     assert_eq!(end, End::Closed);
@@ -27,7 +28,7 @@ fn a_full_node_refuses_clients_until_one_leaves() {
     assert!(newcomer.wait("ERROR :").contains("full"));
 
     let mut crowd: Vec<Client> = (0..150).map(|_| Client::tcp(&node)).collect();
-    // The first ones may get the last place.
+    // Skip the first clients, which may get the reserved connection slot.
     for client in crowd.iter_mut().skip(2) {
         assert!(client.wait("ERROR :").contains("full"), "each of a crowd is told");
     }
@@ -38,7 +39,7 @@ fn a_full_node_refuses_clients_until_one_leaves() {
         let mut third = Client::tcp(&node);
         third.send("NICK third");
         third.send("USER x 0 * :x");
-        // A refused client gets an ERROR, an accepted one a welcome.
+        // A rejected client gets an ERROR, and an accepted client gets the welcome.
         third.receive().ok().filter(|line| !line.starts_with("ERROR"))
     });
 }
@@ -100,7 +101,10 @@ fn a_slow_reader_is_closed_without_affecting_others() {
     is_closed_for_reading_slowly(&node, slow);
 }
 
-/// The client's nick is `slow`.
+/// Floods `#lounge` until the node disconnects the client `slow`, and asserts that other clients are still
+/// served.
+///
+/// The client must be registered with the nick `slow`.
 pub(crate) fn is_closed_for_reading_slowly(node: &Node, mut slow: Client) {
     slow.join("#lounge");
     let mut speaker = Client::tcp(node).register("speaker", "echo-message");
@@ -138,7 +142,7 @@ pub(crate) fn reads_a_flood_late(node: &Node, mut late: Client) {
     late.join("#lounge");
     let mut speaker = Client::tcp(node).register("speaker", "echo-message");
     speaker.join("#lounge");
-    // More than the kernel's socket buffers hold, so that the rest waits in the node.
+    // Send more than the kernel's socket buffers hold, so that the rest is queued in the node.
     let text = "x".repeat(400);
     for first in (0..MESSAGES).step_by(100) {
         for n in first..first + 100 {

@@ -11,7 +11,7 @@ fn a_change_of_members_in_a_quiet_shard_keeps_no_file() {
     room.bootstrap(0);
     let node = first.ready();
     until("the room has segments", || node.status().feature_level >= 5);
-    // The shards follow the directory at the next run of the background jobs.
+    // The channel shards reach the directory shard's feature level at the next run of the background jobs.
     thread::sleep(Duration::from_secs(3));
     let _second = room.start(1).ready();
 

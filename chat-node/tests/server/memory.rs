@@ -1,4 +1,4 @@
-//! A node under a real memory limit refuses work before the kernel kills it.
+//! Tests that a node under a real cgroup memory limit rejects work before the kernel kills it.
 
 use std::{
     path::Path,
@@ -60,7 +60,7 @@ fn a_node_without_memory_refuses_with_the_reason_and_recovers() {
     let node = Node::spawn(Command::new(limit.program()), &data.path().join("node"), NO_RATE_LIMIT);
     let mut speaker = speaker(&node);
 
-    // Another process of the container takes the memory, until its output is closed.
+    // Another process in the same cgroup holds the memory until its stdout is closed.
     let script = "echo $$ >\"$0/cgroup.procs\" && exec dd if=/dev/zero count=1 bs=\"$1\"";
     let bytes = (MIB << 20) / 100 * 98 - limit.usage_of(node.pid()).expect("read");
     let mut other = Command::new("sh");
@@ -88,7 +88,8 @@ fn a_node_without_memory_refuses_with_the_reason_and_recovers() {
 fn the_events_for_resumes_follow_the_limit_in_both_directions() {
     const MISSED: usize = 6_000;
     let data = temp_dir();
-    // A quarter of 16,384 and of 65,536 events.
+    // The replay buffer holds a quarter of 16,384 events under the first limit, and a quarter of 65,536 under
+    // the second.
     for (mib, has_gap) in [(64, true), (256, false)] {
         let limit = limit(mib);
         let node = Node::spawn(Command::new(limit.program()), &data.path().join("node"), NO_RATE_LIMIT);
@@ -124,7 +125,7 @@ fn a_node_starts_with_what_it_wrote_under_a_far_higher_limit() {
     let channel = |shard| (0..).map(|n| format!("#c{n}")).find(|name| channel_shard(name, 4).0 == shard);
     let channels: Vec<_> = (1..=4).filter_map(channel).collect();
     channels.iter().for_each(|name| writer.join(name));
-    // They fill the events for resumes in every shard.
+    // These messages fill the replay buffer of every shard.
     for n in 1..=140_000 {
         writer.send(&format!("PRIVMSG {} :{n:0125}.", channels[n % 4]));
         if n % 100 == 0 {

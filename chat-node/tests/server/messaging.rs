@@ -28,7 +28,7 @@ fn tcp_text_and_binary_websockets_talk_to_each_other() {
 #[test]
 fn clients_of_different_workers_talk_to_each_other() {
     let node = Node::temporary_with(&format!("workers: 3\n{NO_RATE_LIMIT}"));
-    // Connections are assigned to workers in turn: with six clients every worker has two.
+    // Connections are assigned to workers round-robin, so each worker gets two of the six clients.
     let mut clients: Vec<_> = (0..6).map(|n| Client::registered(&node, &format!("client{n}"))).collect();
     for client in &mut clients {
         client.join("#lounge");

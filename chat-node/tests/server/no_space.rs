@@ -1,4 +1,5 @@
-//! A disk or store that is full while lowered history limits wait: it loses only the oldest messages that it must.
+//! Tests a disk or store that is full while a lowered history limit is in its grace period. The node must
+//! delete only as many of the oldest messages as it needs to.
 
 use std::{fs, time::Duration};
 
@@ -12,8 +13,8 @@ use crate::{
     store::{self, RoomOn},
 };
 
-const USUAL: &str = "chat: {channels: [{name: '#ops'}]}\n";
-const LOWERED: &str = "chat: {channels: [{name: '#ops'}], history: {maxMessages: 10}}\n";
+const DEFAULT_LIMITS_YAML: &str = "chat: {channels: [{name: '#ops'}]}\n";
+const LOWERED_LIMIT_YAML: &str = "chat: {channels: [{name: '#ops'}], history: {maxMessages: 10}}\n";
 
 fn writer(node: &Node) -> Client {
     let capabilities = "message-tags echo-message batch draft/chathistory standard-replies";
@@ -23,13 +24,13 @@ fn writer(node: &Node) -> Client {
     ben
 }
 
-/// Writes a message of 4 kB. Returns whether the log has taken it.
+/// Sends a message of 4 kB, and returns whether the log accepted it.
 fn write(client: &mut Client, number: usize) -> bool {
     client.send(&format!("@+filler={} PRIVMSG #ops :{number}.", "x".repeat(4000)));
     !client.wait_any(&[&format!(":{number}."), "READ_ONLY"]).contains("READ_ONLY")
 }
 
-/// The number of messages that are gone.
+/// Returns the number of messages that have been removed from the start of the history.
 fn removed(client: &mut Client) -> usize {
     client.send("CHATHISTORY AFTER #ops timestamp=2000-01-01T00:00:00.000Z 1");
     client.wait("BATCH +");
@@ -38,7 +39,7 @@ fn removed(client: &mut Client) -> usize {
     oldest.expect("a number") - 1
 }
 
-/// Each step of the removal has the usual time.
+/// Waits until `has_space` returns `true`. The timeout restarts whenever more messages are removed.
 fn wait_for_space(client: &mut Client, has_space: impl Fn() -> bool) {
     while !has_space() {
         let before = removed(client);
@@ -54,11 +55,11 @@ fn assert_serves_with_newer_messages(node: &Node, client: &mut Client, at_most: 
     assert!(node.status().pending_deletions.is_some(), "the others wait for the deadline");
 }
 
-/// Returns the number of messages.
+/// Sends messages until Valkey is full and the node is read-only. Returns the number of accepted messages.
 fn fill_valkey(room: &store::Room, node: &Node, client: &mut Client) -> usize {
     room.server.set("maxmemory", "6mb");
     let sent = (1..10_000).take_while(|number| write(client, *number)).count();
-    // Compaction cannot help against this.
+    // Lower the limit further, so that compaction cannot free enough space.
     room.server.set("maxmemory", "4mb");
     until("the store is full", || node.status().state == NodeState::ReadOnly);
     sent
@@ -67,14 +68,14 @@ fn fill_valkey(room: &store::Room, node: &Node, client: &mut Client) -> usize {
 #[test]
 fn valkey_writes_again() {
     let mut room = store::Room::new();
-    let node = room.node_with(USUAL);
+    let node = room.node_with(DEFAULT_LIMITS_YAML);
     let mut ben = writer(&node);
     let sent = fill_valkey(&room, &node, &mut ben);
-    room.reconfigure(1, LOWERED);
+    room.reconfigure(1, LOWERED_LIMIT_YAML);
     assert_serves_with_newer_messages(&node, &mut ben, sent * 3 / 4);
 }
 
-/// Writes until the log stays full, although the node has compacted it.
+/// Sends messages until the log stays full even after compaction. Returns the number of accepted messages.
 fn fill_for_good(node: &Node, client: &mut Client) -> usize {
     let (mut sent, mut refused) = (0, 0);
     while refused < 50 {
@@ -90,20 +91,22 @@ fn fill_for_good(node: &Node, client: &mut Client) -> usize {
     sent
 }
 
-/// Without a grace period: all history of so small a stream is still in entries, and must go before a snapshot fits.
+/// Runs without a grace period. In a stream this small, all history is still in log entries, and must be
+/// deleted before a snapshot fits.
 #[test]
 fn jetstream_writes_again() {
     let mut room = RoomOn::<chat_jetstream::test_server::TestServer>::new();
-    // A running node learns of a limit by its next heartbeat, and this writer would reach it first.
-    let mut creator = room.node_with(USUAL);
+    // Set the stream's limit while no node runs. A running node would learn of it only at its next heartbeat,
+    // and the writer would reach the limit before that.
+    let mut creator = room.node_with(DEFAULT_LIMITS_YAML);
     creator.signal(Signal::TERM);
     creator.wait();
     room.server.edit_stream(|config| config.max_bytes = 2 << 20);
-    let node = room.node_with(USUAL);
+    let node = room.node_with(DEFAULT_LIMITS_YAML);
     let mut ben = writer(&node);
     let sent = fill_for_good(&node, &mut ben);
-    // A snapshot also has the messages of the resume window.
-    let lowered = LOWERED.replace("history:", "deletionGracePeriod: 0s, history:");
+    // Shorten the resume window too, because a snapshot also contains the messages in that window.
+    let lowered = LOWERED_LIMIT_YAML.replace("history:", "deletionGracePeriod: 0s, history:");
     room.reconfigure(2, &format!("resumeWindow: 1s\n{lowered}"));
     until("there is space", || node.status().state == NodeState::Serving);
     until("the lower limit applies", || removed(&mut ben) == sent - 10);
@@ -113,27 +116,28 @@ fn jetstream_writes_again() {
 fn a_local_log_writes_again() {
     let folder = temp_dir();
     let data = folder.path().join("node");
-    let node = Node::spawn(on_small_disk(&data, 16), &data, &format!("{NO_RATE_LIMIT}{USUAL}"));
+    let node = Node::spawn(on_small_disk(&data, 16), &data, &format!("{NO_RATE_LIMIT}{DEFAULT_LIMITS_YAML}"));
     let mut ben = writer(&node);
     let sent = fill_for_good(&node, &mut ben);
-    fs::write(folder.path().join("node.yaml"), format!("{NO_RATE_LIMIT}{LOWERED}")).expect("written");
+    fs::write(folder.path().join("node.yaml"), format!("{NO_RATE_LIMIT}{LOWERED_LIMIT_YAML}"))
+        .expect("written");
     assert_serves_with_newer_messages(&node, &mut ben, sent * 3 / 4);
 }
 
 #[test]
 fn a_lower_size_limit_makes_space_too() {
     let mut room = store::Room::new();
-    let node = room.node_with(USUAL);
+    let node = room.node_with(DEFAULT_LIMITS_YAML);
     let mut ben = writer(&node);
     let sent = fill_valkey(&room, &node, &mut ben);
-    room.reconfigure(1, &LOWERED.replace("maxMessages: 10", "maxBytes: 1Mi"));
+    room.reconfigure(1, &LOWERED_LIMIT_YAML.replace("maxMessages: 10", "maxBytes: 1Mi"));
     assert_serves_with_newer_messages(&node, &mut ben, sent * 3 / 4);
 }
 
 #[test]
 fn a_replicated_log_does_not_become_full() {
     let mut room = room::Room::new(1);
-    (room.shared, room.tolerate) = (config_with(USUAL), 0);
+    (room.shared, room.tolerate) = (config_with(DEFAULT_LIMITS_YAML), 0);
     let config = room.config(0);
     let data = config.data.clone();
     let starting = Starting::with_config(on_small_disk(&data, 16), &config);
@@ -141,7 +145,7 @@ fn a_replicated_log_does_not_become_full() {
     let node = starting.ready();
     let mut ben = writer(&node);
     until("the log has grace periods", || node.status().feature_level >= 5);
-    room.shared = config_with(LOWERED);
+    room.shared = config_with(LOWERED_LIMIT_YAML);
     let lowered = serde_yaml::to_string(&room.config(0)).expect("YAML");
     fs::write(data.with_extension("yaml"), lowered).expect("written");
     eventually("the lower limit waits", || node.status().pending_deletions);
@@ -150,7 +154,8 @@ fn a_replicated_log_does_not_become_full() {
         let log = node.log_output();
         log.matches("nearly full").count() == log.matches("no longer short").count()
     };
-    // The disk takes about 3,000. People do not write a megabyte in a moment, as this could.
+    // The disk holds about 3,000 messages. The loop is throttled, because real users do not write a megabyte
+    // in an instant.
     let sent = 3_500;
     for number in 1..=sent {
         assert!(write(&mut ben, number), "message {number} was refused");

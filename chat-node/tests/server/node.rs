@@ -18,11 +18,12 @@ use tempfile::TempDir;
 pub(crate) const NO_RATE_LIMIT: &str =
     "limits: {commandBurst: 1000000, commandsPerSecond: 1000000, registration: 10m, pingAfter: 10m}\n";
 
-/// [`NO_RATE_LIMIT`] with further limits.
+/// Returns [`NO_RATE_LIMIT`] with the keys in `more` added to the `limits` section.
 pub(crate) fn limits(more: &str) -> String {
     NO_RATE_LIMIT.replace('}', &format!(", {more}}}"))
 }
 
+/// Returns a command that runs the `chat-node` binary under test.
 pub(crate) fn program() -> Command {
     Command::new(env!("CARGO_BIN_EXE_chat-node"))
 }
@@ -31,17 +32,20 @@ pub(crate) fn temp_dir() -> TempDir {
     tempfile::tempdir().expect("a temporary directory")
 }
 
-/// A client of the admin port at this address, with the patience of a test.
+/// Returns a client for the admin port at `address`, with the tests' standard timeout.
 pub(crate) fn admin(address: SocketAddr) -> Admin {
     Admin::at(address).within(TIMEOUT)
 }
 
-/// A node that is starting. If the test fails, it prints the node's log output.
+/// A node process that may not be ready yet. If it is dropped during a panic, it prints the node's log
+/// output.
 pub(crate) struct Starting(harness::node::Node);
 
 impl Starting {
-    /// Starts a node. `command` runs the program, directly or through another one. `yaml` is the
-    /// configuration without the listeners and the data directory.
+    /// Starts a node without waiting for it to become ready.
+    ///
+    /// `command` runs the binary, directly or through a wrapper. `yaml` is the configuration, without the
+    /// IRC, web and admin addresses and the data directory.
     pub(crate) fn new(mut command: Command, data: &Path, yaml: &str, admin: SocketAddr) -> Self {
         command.args(["--irc", ANY_PORT, "--web", ANY_PORT, "--admin", &admin.to_string()]);
         Self(harness::node::Node::start_from_text(command, data, yaml).expect("the program starts"))
@@ -51,7 +55,7 @@ impl Starting {
         Self(harness::node::Node::start(command, config).expect("the program starts"))
     }
 
-    /// Everything that the node wrote to stderr so far.
+    /// Returns everything that the node has written to stderr so far.
     pub(crate) fn log_output(&self) -> String {
         self.0.log_output()
     }
@@ -76,9 +80,11 @@ impl Drop for Starting {
     }
 }
 
-/// Lets the system choose a port; the node logs it when it is ready.
+/// Loopback address with a port chosen by the operating system. The node logs the actual port when it is
+/// ready.
 pub(crate) const ANY_PORT: &str = "127.0.0.1:0";
 
+/// A running node that has become ready. The process is killed when this value is dropped.
 pub(crate) struct Node {
     started: Starting,
     /// The log line that reports that the node is ready, with the addresses of all listeners.
@@ -86,17 +92,17 @@ pub(crate) struct Node {
     pub(crate) irc: SocketAddr,
     pub(crate) web: SocketAddr,
     pub(crate) admin: SocketAddr,
-    // Last, so that the process ends before it is removed.
+    // Declared last, so that the process is killed before its directory is removed.
     _directory: Option<TempDir>,
 }
 
 impl Node {
-    /// Starts a node whose data ends with it.
+    /// Starts a node with a temporary data directory, which is removed when the node is dropped.
     pub(crate) fn temporary() -> Self {
         Self::temporary_with(NO_RATE_LIMIT)
     }
 
-    /// `yaml` as for [`Starting::new`].
+    /// Starts a node with a temporary data directory and the configuration `yaml`. See [`StartingNode::new`].
     pub(crate) fn temporary_with(yaml: &str) -> Self {
         let directory = temp_dir();
         let node = Self::start_with(&directory.path().join("node"), yaml);
@@ -107,7 +113,7 @@ impl Node {
         Self::start_with(data, NO_RATE_LIMIT)
     }
 
-    /// `yaml` as for [`Starting::new`].
+    /// Starts a node with the data directory `data` and the configuration `yaml`. See [`StartingNode::new`].
     pub(crate) fn start_with(data: &Path, yaml: &str) -> Self {
         Self::spawn(program(), data, yaml)
     }
@@ -116,7 +122,7 @@ impl Node {
         Starting::new(command, data, yaml, ANY_PORT.parse().expect("an address")).ready()
     }
 
-    /// The address of the listener with this name.
+    /// Returns the address of the listener called `name`, such as `ircs`.
     pub(crate) fn address(&self, name: &str) -> SocketAddr {
         address(&self.ready, name)
     }
@@ -125,7 +131,7 @@ impl Node {
         self.started.0.process.id()
     }
 
-    /// Everything that the node wrote to stderr so far.
+    /// Returns everything that the node has written to stderr so far.
     pub(crate) fn log_output(&self) -> String {
         self.started.log_output()
     }
@@ -143,7 +149,7 @@ impl Node {
         drop(self);
     }
 
-    /// Requests a path of the admin port; returns the status code and the body.
+    /// Sends a GET request for `path` to the admin port, and returns the status code and the body.
     pub(crate) fn ask(&self, path: &str) -> (u16, String) {
         let (status, body) = admin(self.admin).request(Method::GET, path, "").expect("an answer");
         (status.as_u16(), body)
@@ -153,7 +159,7 @@ impl Node {
         admin(self.admin).status().expect("a status")
     }
 
-    /// The value of a metric from `/metrics`; `name` includes its labels.
+    /// Returns the value of a metric from `/metrics`. `name` must include the metric's labels.
     pub(crate) fn metric(&self, name: &str) -> f64 {
         let text = admin(self.admin).metrics().expect("the metrics");
         let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -172,8 +178,7 @@ fn address(line: &str, name: &str) -> SocketAddr {
     text.parse().unwrap_or_else(|_| panic!("{name} in {line}"))
 }
 
-/// Sends the bytes of an HTTP request as they are, for tests of the node's HTTP server; returns status code, head
-/// and body.
+/// Sends a raw HTTP request. Returns the status code, the response head in lowercase, and the body.
 pub(crate) fn http(address: SocketAddr, request: &str) -> (u16, String, String) {
     let mut stream = TcpStream::connect(address).expect("connected");
     stream.set_read_timeout(Some(TIMEOUT)).expect("set");

@@ -19,8 +19,8 @@ use crate::node::TIMEOUT;
 
 pub(crate) type Secure = StreamOwned<ClientConnection, TcpStream>;
 
-/// A directory of PEM files as Kubernetes mounts a Secret: symbolic links into a directory that is
-/// replaced atomically.
+/// A directory of PEM files laid out like a mounted Kubernetes Secret. The files are symbolic links into a
+/// directory that is replaced atomically.
 pub(crate) struct Mount {
     path: PathBuf,
     version: u32,
@@ -53,7 +53,7 @@ impl Mount {
         self.path.join(name)
     }
 
-    /// `certificateFile` and `keyFile` for a listener's configuration.
+    /// Returns the `certificateFile` and `keyFile` settings of a listener as YAML.
     pub(crate) fn keys(&self) -> String {
         format!(
             "certificateFile: '{}', keyFile: '{}'",
@@ -63,11 +63,11 @@ impl Mount {
     }
 }
 
-/// Configuration of a client that trusts this authority, and presents its own certificate if it has
-/// one.
-pub(crate) fn client_config(authority: &str, own: Option<&Pair>) -> Arc<ClientConfig> {
+/// Returns a TLS client configuration that trusts the PEM certificate `authority` and presents
+/// `client_certificate`, if given.
+pub(crate) fn client_config(authority: &str, client_certificate: Option<&Pair>) -> Arc<ClientConfig> {
     let builder = chat_trust::Trust::Only(&chat_trust::certificates_in(authority.as_bytes())).client_config();
-    Arc::new(match own {
+    Arc::new(match client_certificate {
         None => builder.with_no_client_auth(),
         Some(Pair { certificate, key }) => {
             let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).expect("PEM")];
@@ -77,7 +77,8 @@ pub(crate) fn client_config(authority: &str, own: Option<&Pair>) -> Arc<ClientCo
     })
 }
 
-/// Configuration of a client that trusts this authority and supports only this version of TLS.
+/// Returns a TLS client configuration that trusts the PEM certificate `authority` and supports only one TLS
+/// version.
 pub(crate) fn client_config_of(
     authority: &str,
     version: &'static SupportedProtocolVersion,
@@ -94,19 +95,19 @@ fn roots(authority: &str) -> RootCertStore {
     roots
 }
 
-/// Connects without a handshake, which happens with the first read or write.
+/// Opens a TLS connection to `address`. The handshake happens on the first read or write.
 pub(crate) fn connect(address: SocketAddr, config: &Arc<ClientConfig>, name: &str) -> Secure {
     over(TcpStream::connect(address).expect("connected"), config, name)
 }
 
-/// Like [`connect`], over an open TCP connection.
+/// Wraps an open TCP connection in TLS. The handshake happens on the first read or write.
 pub(crate) fn over(stream: TcpStream, config: &Arc<ClientConfig>, name: &str) -> Secure {
     stream.set_read_timeout(Some(TIMEOUT)).expect("set");
     let name = ServerName::try_from(name.to_owned()).expect("a name");
     StreamOwned::new(ClientConnection::new(Arc::clone(config), name).expect("valid"), stream)
 }
 
-/// The server's certificate, from the handshake of a new connection; `None` if the handshake fails.
+/// Opens a new connection and returns the server's certificate, or `None` if the handshake fails.
 pub(crate) fn shown(address: SocketAddr, config: &Arc<ClientConfig>, name: &str) -> Option<Vec<u8>> {
     let mut stream = connect(address, config, name);
     stream.conn.complete_io(&mut stream.sock).ok()?;

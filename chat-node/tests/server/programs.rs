@@ -1,4 +1,5 @@
-//! Programs that people have: they sign in, join 60 channels, talk, lose their connection and return by themselves.
+//! Tests with real IRC clients: irssi, WeeChat and a Python bot. They sign in, join 60 channels, send
+//! messages, lose their connection and reconnect automatically.
 
 use std::{
     fs,
@@ -20,7 +21,7 @@ use crate::{
     room, store,
 };
 
-/// An address that stays the same while nodes come and go, as that of a Service does.
+/// A TCP proxy whose address stays the same while nodes are replaced, like a Kubernetes Service.
 struct Service {
     port: u16,
     node: Arc<Mutex<SocketAddr>>,
@@ -36,7 +37,7 @@ impl Service {
     }
 }
 
-/// A program that runs until this value is dropped.
+/// A client process that runs until this value is dropped.
 struct Running {
     _process: Process,
     input: ChildStdin,
@@ -48,12 +49,12 @@ fn run(command: &mut Command, package: &str) -> Running {
     Running { input: process.take_pipes().0.expect("it is piped"), _process: process }
 }
 
-/// The programs are in all of these. They talk in the last one.
+/// Returns the channels that every client joins. Messages are sent in the last channel, `#lounge`.
 fn channels() -> Vec<String> {
     (1..60).map(|n| format!("#team-{n}")).chain(["#lounge".to_owned()]).collect()
 }
 
-/// irssi has no mode without a terminal; `script` provides one.
+/// Starts irssi under `script`, which provides the terminal that irssi requires.
 fn irssi(home: &Path, port: u16) -> Running {
     fs::create_dir(home).expect("created");
     let (path, port) = (home.display().to_string(), port.to_string());
@@ -88,7 +89,7 @@ fn type_in(irssi: &mut Running, line: &str) {
     writeln!(irssi.input, "{line}").expect("irssi runs");
 }
 
-/// Writes a line to the pipe that WeeChat has for other programs.
+/// Sends a command to WeeChat through its FIFO.
 fn tell_weechat(home: &Path, line: &str) {
     let files = fs::read_dir(home).expect("its folder").map_while(Result::ok);
     let mut pipes = files.filter(|file| file.file_name().to_string_lossy().starts_with("weechat_fifo"));
@@ -106,18 +107,20 @@ fn register_accounts(node: &Node) {
     }
 }
 
-/// Somebody who is in the channel before the programs are.
+/// Connects a test client that joins all channels before the real clients do, in order to observe them.
 fn witness(node: &Node) -> Client {
     let mut witness = Client::tcp(node).register("witness", "account-tag");
-    // The programs are invisible in channels that they do not share with it.
+    // WHOIS shows only the channels that the real clients share with the witness.
     channels().iter().for_each(|channel| witness.join(channel));
     witness
 }
 
-/// All of them come to the channel under their own names, for the `nth` time, and hear and are heard.
+/// Asserts that the real clients are signed in, have joined for the `nth` time, and can send and receive
+/// messages.
 fn talk(witness: &mut Client, irssi: &mut Running, dir: &Path, nth: usize) {
     let (ann, ben) = (dir.join("irssi/log"), dir.join("weechat/log"));
-    // Others do not see this if the room has not noticed yet that the connection was lost.
+    // Read the clients' own logs. Other users see no JOIN if the room has not yet noticed the lost
+    // connection.
     let joined = |log: &Path, nick: &str| {
         until(&format!("{nick} joins"), || count(log, &[&format!("{nick} ["), "#lounge"]) >= nth);
     };
@@ -147,7 +150,7 @@ fn channels_of(witness: &mut Client, nick: &str) -> usize {
     lines.iter().filter(|line| line.contains(" 319 ")).map(|line| line.matches('#').count()).sum()
 }
 
-/// How many lines of a file, or of all files in a folder, have all these texts.
+/// Counts the lines that contain all of `texts`, in the file at `path` or in all files below that directory.
 fn count(path: &Path, texts: &[&str]) -> usize {
     let has_all = |line: &&str| texts.iter().all(|text| line.contains(text));
     match fs::read_dir(path) {
@@ -156,7 +159,7 @@ fn count(path: &Path, texts: &[&str]) -> usize {
     }
 }
 
-/// The programs of three people, which come in through a Service.
+/// The three real IRC clients: irssi, WeeChat and the Python bot.
 struct Programs {
     irssi: Running,
     _weechat: Running,
@@ -229,7 +232,8 @@ fn people_with_terminal_clients_follow_a_modern_conversation() {
     }
 }
 
-/// The node of the programs is killed, and the Service leads them to the other one.
+/// Kills the node `one` while the real clients are connected to it, and asserts that they reconnect to
+/// `other`.
 fn return_to_another_node(one: Node, other: &Node) {
     let dir = temp_dir();
     register_accounts(&one);

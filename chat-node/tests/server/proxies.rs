@@ -1,5 +1,6 @@
-//! Clients behind proxies and load balancers, which name them by the PROXY protocol or in HTTP
-//! headers. The proxies are addresses of this host; those of their clients only stand in headers.
+//! Tests clients behind proxies and load balancers, which pass on the client's address with the PROXY
+//! protocol or in HTTP headers. The proxies use loopback addresses. The clients' addresses appear only in
+//! headers.
 
 use std::{
     io::Write,
@@ -17,15 +18,15 @@ use crate::{
 };
 
 const TRUSTED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
-const OTHER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
+const UNTRUSTED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
 
-/// A node that trusts the proxy [`TRUSTED`], and allows one connection for each address.
+/// Starts a node that trusts the proxy [`TRUSTED`] and allows one connection per client address.
 fn node(listeners: &str) -> Node {
     let limits = limits("maxConnectionsPerAddress: 1");
     Node::temporary_with(&format!("{limits}listeners: {{trustedProxies: [{TRUSTED}/32]{listeners}}}\n"))
 }
 
-/// Connects from this address of the host.
+/// Connects to `to` from the local address `from`.
 fn connect(from: Ipv4Addr, to: SocketAddr) -> TcpStream {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     socket.bind(&SocketAddr::from((from, 0)).into()).expect("an address of this host");
@@ -33,7 +34,7 @@ fn connect(from: Ipv4Addr, to: SocketAddr) -> TcpStream {
     socket.into()
 }
 
-/// Connects from this address and sends a header first.
+/// Connects to `to` from the local address `from`, and sends `header`.
 fn connect_with(from: Ipv4Addr, to: SocketAddr, header: &[u8]) -> TcpStream {
     let mut stream = connect(from, to);
     stream.write_all(header).expect("sent");
@@ -50,7 +51,7 @@ fn version_2(client: &str) -> HeaderBuilder {
     HeaderBuilder::v2_proxy(client, client)
 }
 
-/// The address of this client, as the node knows it, and whether the client uses TLS.
+/// Returns the address that WHOIS reports for `nick`, and whether WHOIS reports a TLS connection.
 fn whois(client: &mut Client, nick: &str) -> (String, bool) {
     client.send(&format!("WHOIS {nick}"));
     let line = client.wait_any(&[" 671 ", " 338 "]);
@@ -124,7 +125,7 @@ fn gateways_name_their_clients_by_webirc() {
     };
     let mut first = connect(TRUSTED).register("first", "");
     assert_eq!(whois(&mut first, "first"), ("192.0.2.1".to_owned(), false));
-    for (from, reason) in [(TRUSTED, "your address"), (OTHER, "not a gateway")] {
+    for (from, reason) in [(TRUSTED, "your address"), (UNTRUSTED, "not a gateway")] {
         let (lines, end) = connect(from).rest();
         assert!(end == End::Closed && lines.len() == 1 && lines[0].contains(reason), "{lines:?}");
     }
@@ -133,14 +134,14 @@ fn gateways_name_their_clients_by_webirc() {
 #[test]
 fn only_trusted_proxies_are_believed() {
     let node = node("");
-    // To the node, it is an unknown command.
-    let stream = connect_with(OTHER, node.irc, &version_1("192.0.2.1:1"));
+    // From an untrusted address, the node treats the PROXY header as an unknown IRC command.
+    let stream = connect_with(UNTRUSTED, node.irc, &version_1("192.0.2.1:1"));
     let mut client = Client::plain(stream).register("one", "");
-    assert_eq!(whois(&mut client, "one").0, OTHER.to_string());
+    assert_eq!(whois(&mut client, "one").0, UNTRUSTED.to_string());
 
     let headers = [("x-forwarded-for", "192.0.2.1"), ("x-forwarded-proto", "https")];
-    let client = Client::websocket_with(connect(OTHER, node.web), &headers).expect("accepted");
-    assert_eq!(whois(&mut client.register("two", ""), "two"), (OTHER.to_string(), false));
+    let client = Client::websocket_with(connect(UNTRUSTED, node.web), &headers).expect("accepted");
+    assert_eq!(whois(&mut client.register("two", ""), "two"), (UNTRUSTED.to_string(), false));
 }
 
 #[test]
@@ -223,5 +224,5 @@ fn the_page_connects_behind_a_proxy_that_names_its_host() {
         "101"
     );
     assert_eq!(status(TRUSTED, "Host: 10.0.0.5:8080\r\nX-Forwarded-Host: other.example"), "403");
-    assert_eq!(status(OTHER, "Host: 10.0.0.5:8080\r\nX-Forwarded-Host: chat.example"), "403");
+    assert_eq!(status(UNTRUSTED, "Host: 10.0.0.5:8080\r\nX-Forwarded-Host: chat.example"), "403");
 }

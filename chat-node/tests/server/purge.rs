@@ -1,4 +1,5 @@
-//! Erased, redacted and expired text leaves every disk and store, although nobody writes. The nodes' day has twelve seconds.
+//! Tests that erased, redacted and expired text is purged from every disk and store, even in an idle room.
+//! The nodes run with a purge deadline of twelve seconds instead of a day.
 
 use std::{fs, path::Path, process::Command};
 
@@ -11,12 +12,12 @@ use crate::{
     store::{RoomOn, Store, on_every_store},
 };
 
-/// So short that a segment has them uncompressed.
+/// Text that must be purged. Like `KEPT`, it is short enough to be stored uncompressed in a history segment.
 const REMOVED: &str = "gone-7f3a";
 const KEPT: &str = "kept-91c4";
 
-const ERASING: &str = "";
-const EXPIRING: &str = "resumeWindow: 10s\nchat: {history: {maxAge: 10s}}\n";
+const DEFAULT_YAML: &str = "";
+const SHORT_RETENTION_YAML: &str = "resumeWindow: 10s\nchat: {history: {maxAge: 10s}}\n";
 
 on_every_store! {
     erased_text_leaves_a_store
@@ -24,7 +25,7 @@ on_every_store! {
     redacted_text_leaves_a_store
 }
 
-/// A node, and the values in which its room is stored.
+/// A node, and a function that reads all raw data of its room from the disks or the store.
 struct Stored<'a> {
     node: &'a Node,
     values: &'a dyn Fn() -> Vec<Vec<u8>>,
@@ -43,7 +44,10 @@ impl Stored<'_> {
         client
     }
 
-    /// Returns when segments have the text, in a channel and in a direct message: the target and msgid of each.
+    /// Sends [`REMOVED`] to `#lounge` and to the user `to`, and waits until both messages are in history
+    /// segments.
+    ///
+    /// Returns `TARGET MSGID` for each message.
     fn write(&self, client: &mut Client, to: &str) -> [String; 2] {
         let written = ["#lounge", to].map(|target| {
             let before = self.node.metric("chat_history_stored_bytes");
@@ -57,7 +61,7 @@ impl Stored<'_> {
     }
 
     fn wait_until_purged(&self) {
-        // A value may be replaced while the others are read.
+        // Check three times, because a value may be rewritten while the other values are being read.
         until("the text has left", || (0..3).all(|_| !self.has(REMOVED)));
     }
 
@@ -105,7 +109,8 @@ fn start(config: &str) -> (Node, TempDir) {
     (Node::spawn(hurried(), &directory.path().join("node"), config), directory)
 }
 
-/// Most of a log's file is zeros, which would take seconds to search.
+/// Removes the trailing zero pages of a file. A preallocated log file is mostly zeros, which would take
+/// seconds to search.
 fn used(mut file: Vec<u8>) -> Vec<u8> {
     const ZEROS: &[u8] = &[0; 4096];
     let pages = file.chunks(ZEROS.len()).rposition(|page| page != ZEROS).map_or(0, |last| last + 1);
@@ -140,38 +145,38 @@ fn on_three_disks(lines: &str, test: impl Fn(Stored<'_>)) {
 }
 
 fn erased_text_leaves_a_store<S: Store>() {
-    in_store::<S>(ERASING, |stored| stored.erase());
+    in_store::<S>(DEFAULT_YAML, |stored| stored.erase());
 }
 
 fn expired_text_leaves_a_store<S: Store>() {
-    in_store::<S>(EXPIRING, |stored| stored.expire());
+    in_store::<S>(SHORT_RETENTION_YAML, |stored| stored.expire());
 }
 
 fn redacted_text_leaves_a_store<S: Store>() {
-    in_store::<S>(ERASING, |stored| stored.redact());
+    in_store::<S>(DEFAULT_YAML, |stored| stored.redact());
 }
 
 #[test]
 fn redacted_text_leaves_the_disks_of_all_members() {
-    on_three_disks(ERASING, |stored| stored.redact());
+    on_three_disks(DEFAULT_YAML, |stored| stored.redact());
 }
 
 #[test]
 fn erased_text_leaves_the_disk_of_a_single_node() {
-    on_one_disk(ERASING, |stored| stored.erase());
+    on_one_disk(DEFAULT_YAML, |stored| stored.erase());
 }
 
 #[test]
 fn expired_text_leaves_the_disk_of_a_single_node() {
-    on_one_disk(EXPIRING, |stored| stored.expire());
+    on_one_disk(SHORT_RETENTION_YAML, |stored| stored.expire());
 }
 
 #[test]
 fn erased_text_leaves_the_disks_of_all_members() {
-    on_three_disks(ERASING, |stored| stored.erase());
+    on_three_disks(DEFAULT_YAML, |stored| stored.erase());
 }
 
 #[test]
 fn expired_text_leaves_the_disks_of_all_members() {
-    on_three_disks(EXPIRING, |stored| stored.expire());
+    on_three_disks(SHORT_RETENTION_YAML, |stored| stored.expire());
 }

@@ -1,7 +1,7 @@
-//! The current program opens the data of every released version, and clients find everything as it
-//! was.
+//! Tests that the current binary opens the data of every released version, and that clients find the data
+//! unchanged.
 //!
-//! The data is in `chat-node/tests/releases`; its README says how to add a release.
+//! The data is in `chat-node/tests/releases`. The README there explains how to add a release.
 
 mod answers;
 mod backups;
@@ -34,18 +34,18 @@ use rooms::{Local, Program, Raft, Room};
 use scenario::Features;
 use stores::{Sampled, Shared};
 
-/// The kind of sample that fits every kind of log.
+/// Name of the sample that is a backup. A backup can be restored into every kind of log.
 const BACKUP: &str = "backup";
 const ENCRYPTED_BACKUP: &str = "encrypted-backup";
 const SPLIT_HISTORY: &str = "split-history";
 
-/// The directory of the samples. Each version has a directory per kind of log, and the recorded
-/// answers.
+/// Returns the directory of the samples. Each version has a subdirectory for each kind of log, and the
+/// recorded replies.
 fn samples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases")
 }
 
-/// The samples of all releases for one kind of log.
+/// Returns the sample directories of all releases for one kind of log.
 fn samples_of(kind: &str) -> Vec<PathBuf> {
     let versions =
         fs::read_dir(samples()).expect("the samples").map(|version| version.expect("a file").path());
@@ -54,22 +54,23 @@ fn samples_of(kind: &str) -> Vec<PathBuf> {
     found
 }
 
-/// The abilities of a sample's release.
+/// Returns the features of the release that created `sample`.
 fn features_of(sample: &Path) -> Features {
     let version =
         sample.parent().and_then(Path::file_name).expect("the samples are in a folder of a version");
     Features::of(&version.to_string_lossy())
 }
 
-/// Opens each sample, repeats the recorded questions, and compares the answers.
+/// Opens each sample of `kind` in a new room, replays the recorded commands, and compares the replies with
+/// the recording.
 fn open_all<R: Room>(kind: &str, room: impl Fn(Program) -> R) {
     assert!(now() < YEAR_2100, "the samples have begun to age; see chat-node/tests/releases/README.md");
-    let company = Company::start();
+    let provider = Company::start();
     for sample in samples_of(kind) {
         let features = features_of(&sample);
         let expected = fs::read_to_string(sample.with_extension("irc")).expect("the answers");
-        let mut room = room(company.program(program));
-        let settings = scenario::settings(features, &company);
+        let mut room = room(provider.program(program));
+        let settings = scenario::settings(features, &provider);
         if [BACKUP, ENCRYPTED_BACKUP].contains(&kind) {
             room.restore_backup(&sample, &settings);
         } else {
@@ -79,16 +80,16 @@ fn open_all<R: Room>(kind: &str, room: impl Fn(Program) -> R) {
         let answered = answers::ask(&addresses, &answers::questions_in(&expected));
         let (expected, answered) = (by_question(&expected), by_question(&answered));
         assert_eq!(expected.len(), answered.len(), "{}", sample.display());
-        let is_whole = if features == Features::First { is_whole } else { is_same };
+        let is_compatible = if features == Features::First { is_whole } else { is_same };
         let differing =
-            expected.iter().zip(&answered).find(|(expected, answered)| !is_whole(expected, answered));
+            expected.iter().zip(&answered).find(|(expected, answered)| !is_compatible(expected, answered));
         assert_eq!(differing, None, "{}: an answer differs (recorded, current)", sample.display());
         if features >= Features::Accounts {
             members::check(&addresses);
         }
         if features >= Features::Devices {
             let tokens = fs::read_to_string(sample.with_extension("tokens")).expect("the tokens");
-            visits::check(addresses[0], &company, &tokens);
+            visits::check(addresses[0], &provider, &tokens);
         }
         if features >= Features::Segments {
             // With split history, some nodes read a shard's messages from their own disk, and others from a peer.
@@ -98,7 +99,7 @@ fn open_all<R: Room>(kind: &str, room: impl Fn(Program) -> R) {
     }
 }
 
-/// A question, and the lines of its answer.
+/// A command that a client sent, and the lines of the server's reply.
 type Answered<'a> = (&'a str, Vec<&'a str>);
 
 fn by_question(text: &str) -> Vec<Answered<'_>> {
@@ -113,8 +114,10 @@ fn by_question(text: &str) -> Vec<Answered<'_>> {
     found
 }
 
-/// Whether an answer has the same lines. Only the order of each shard's events is defined, and that of
-/// times.
+/// Returns whether two replies have the same lines.
+///
+/// The lines are sorted by time and shard first, because events of different shards with the same time have
+/// no defined order.
 fn is_same(recorded: &Answered<'_>, current: &Answered<'_>) -> bool {
     let sorted = |(question, lines): &Answered<'_>| {
         let mut lines: Vec<_> = lines.iter().map(ToString::to_string).collect();
@@ -127,8 +130,9 @@ fn is_same(recorded: &Answered<'_>, current: &Answered<'_>) -> bool {
     sorted(recorded) == sorted(current)
 }
 
-/// Whether an answer has everything that it had. Version 0.1.0 did not show conversations with people
-/// who had left, and did not mark what bots write.
+/// Returns whether the current reply contains all lines of a reply that was recorded with version 0.1.0.
+///
+/// That version did not show conversations with users who had left, and did not tag messages from bots.
 fn is_whole(recorded: &Answered<'_>, current: &Answered<'_>) -> bool {
     let ((question, recorded), (_, current)) = (recorded, current);
     let may_have_more = question.contains("CHATHISTORY TARGETS")
@@ -212,7 +216,8 @@ fn replaying_a_released_log_gives_the_same_states() {
     }
 }
 
-/// Queries return the same results without an index or a cutoff, so only this test notices if a sample lacks them.
+/// Checks the samples themselves. Queries return the same results without a search index or a history cutoff,
+/// so no other test would notice that they are missing.
 #[test]
 fn samples_of_split_history_have_a_search_index_and_a_cutoff() {
     for sample in samples_of(SPLIT_HISTORY) {
@@ -234,13 +239,16 @@ fn samples_of_split_history_have_a_search_index_and_a_cutoff() {
     }
 }
 
-/// The released program with which new samples are made.
+/// Returns a command that runs the released binary at `$CHAT_NODE`, which creates new samples.
 fn released() -> Command {
     Command::new(env::var_os("CHAT_NODE").expect("CHAT_NODE must be the path of the released program"))
 }
 
-/// Samples are made with a clock that is far ahead. While a node's clock is behind the time in its
-/// log, the node uses the time of the log. So nothing in a sample expires before that year.
+/// The start of the year 2100 as time since the Unix epoch. Samples are created with the clock set to this
+/// time or later.
+///
+/// A node whose clock is behind the time in its log uses the log's time, so nothing in a sample expires
+/// before 2100.
 const YEAR_2100: Duration = Duration::from_secs(4_102_444_800);
 
 fn now() -> Duration {
@@ -258,9 +266,9 @@ fn make_samples() {
     let version = String::from_utf8(version).expect("text").trim().replace("chat-node ", "");
     let directory = samples().join(&version);
     let features = Features::of(&version);
-    let company = Company::start();
-    let program = company.program(released);
-    let make = |kind: &str, room: &mut dyn Room| make(&directory.join(kind), room, features, &company);
+    let provider = Company::start();
+    let program = provider.program(released);
+    let make = |kind: &str, room: &mut dyn Room| make(&directory.join(kind), room, features, &provider);
     make("local", &mut Local::new(program));
     make("raft", &mut Raft::new(program).at_fixed_addresses());
     make("valkey", &mut Shared::<chat_valkey::test_server::TestServer>::new(program));
@@ -277,19 +285,21 @@ fn make_samples() {
     }
 }
 
-/// Runs the scenario in a room, and saves its data and the answers to questions about it.
-fn make(sample: &Path, room: &mut dyn Room, features: Features, company: &Company) {
-    // The answers are written last, and a whole sample never changes.
+/// Runs the scenario in `room`, saves the room's data as `sample`, and records the replies to a set of
+/// queries.
+fn make(sample: &Path, room: &mut dyn Room, features: Features, provider: &Company) {
+    // The replies are written last, so their file marks a complete sample. A complete sample is never
+    // changed.
     if sample.with_extension("irc").exists() {
         return;
     }
-    let settings = scenario::settings(features, company);
-    let with_accounts = (features >= Features::Accounts).then_some(company);
+    let settings = scenario::settings(features, provider);
+    let with_accounts = (features >= Features::Accounts).then_some(provider);
     let mut tokens = String::new();
     let mut begin_day = |room: &mut dyn Room, day| {
         let addresses = room.start(&settings);
         if features >= Features::Devices {
-            tokens += &visits::day(addresses[addresses.len() - 1], day, company);
+            tokens += &visits::day(addresses[addresses.len() - 1], day, provider);
         }
         if features >= Features::Segments {
             rich_history::write_day(addresses[0], day);
@@ -308,7 +318,7 @@ fn make(sample: &Path, room: &mut dyn Room, features: Features, company: &Compan
         fs::remove_dir_all(sample).expect("an earlier attempt is removed");
     }
     room.save(sample);
-    // As every later version opens it.
+    // Record the replies from the restored sample, because that is how later versions open it.
     room.restore(sample);
     let addresses = room.start(&settings);
     let answered = answers::ask(&addresses, &answers::questions(&[ann, bob], features));

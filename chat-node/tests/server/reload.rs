@@ -13,7 +13,7 @@ fn wait_for_log(node: &Node, words: &str) {
     until(&format!("the node logs {words:?}"), || node.log_output().contains(words));
 }
 
-/// Asks until the channel `#news` has its declared topic.
+/// Polls until the channel `#news` has its configured topic.
 fn wait_for_topic(client: &mut Client) {
     until("the channel has its topic", || {
         client.send("TOPIC #news");

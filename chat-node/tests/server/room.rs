@@ -25,13 +25,14 @@ pub(crate) struct Room {
     _temp_dir: TempDir,
     tls: PeerTls,
     pub(crate) node_specs: Vec<NodeSpec>,
-    /// Configuration that the nodes share from their next start on. The room sets the log and the addresses.
+    /// Configuration that all nodes use from their next start. [`Room::config`] overrides the log and the
+    /// addresses.
     pub(crate) shared: NodeConfig,
     pub(crate) tolerate: u16,
     pub(crate) shards: u16,
 }
 
-/// The default configuration of a node under test, with further lines.
+/// Returns the default configuration of a node under test, extended by the YAML in `lines`.
 pub(crate) fn config_with(lines: &str) -> NodeConfig {
     serde_yaml::from_str(&format!("{NO_RATE_LIMIT}{lines}")).expect("a configuration")
 }
@@ -58,7 +59,7 @@ impl Room {
         Self { _temp_dir: temp_dir, tls, node_specs, shared, tolerate: DEFAULT_TOLERATED, shards: SHARDS }
     }
 
-    /// Starts a node. It becomes ready once it is a member of the room.
+    /// Starts node `n`. The node becomes ready once it is a member of the Raft cluster.
     pub(crate) fn start(&self, n: usize) -> Starting {
         Starting::with_config(program(), &self.config(n))
     }
@@ -79,7 +80,7 @@ impl Room {
         self.ready(starting)
     }
 
-    /// Waits until all nodes serve, and vote in every shard.
+    /// Waits until all nodes are ready and are voters in every shard.
     pub(crate) fn ready(&self, starting: Vec<Starting>) -> Vec<Node> {
         let nodes: Vec<_> = starting.into_iter().map(Starting::ready).collect();
         eventually("all nodes are voters of every shard", || {
@@ -92,7 +93,7 @@ impl Room {
     pub(crate) fn bootstrap(&self, n: usize) {
         let admin = admin(self.node_specs[n].admin);
         let member = eventually("the status has the node's member id", || admin.member());
-        // Before it is in a room, the node closes slow connections: try again.
+        // Before the node has joined a cluster, it closes slow connections, so the request is retried.
         let refusal = |member: &str| {
             eventually("the node answers", || match admin.bootstrap(member) {
                 Ok(()) => Some(None),
@@ -105,7 +106,7 @@ impl Room {
     }
 }
 
-/// `None` while the admin port is closed.
+/// Returns the status of the node whose admin port is at `address`, or `None` if the request fails.
 pub(crate) fn status(address: SocketAddr) -> Option<NodeStatus> {
     admin(address).status().ok()
 }

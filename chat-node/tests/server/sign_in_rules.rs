@@ -1,4 +1,5 @@
-//! Rules about the people of an identity provider: who gets in, who is an operator, and whose account it is.
+//! Tests the rules for users of an identity provider: who may sign in, who is an operator, and who owns an
+//! account.
 
 use std::{
     fs,
@@ -19,10 +20,11 @@ use crate::{
 
 const NOT_ADMITTED: &str = "This network does not admit you";
 const ENDED: &str = "Your sign-in has ended";
-const RESUME: &str = "message-tags batch echo-message server-time chatroom.dev/resume";
-const STAFF: &str = "allow: [{claims: {groups: [staff]}}]";
-/// Lists `ann` as operator of the server and of a channel.
-const ANN: &str = "operators: [ann]}\nchat: {channels: [{name: '#lounge', operators: [ann]}]";
+const RESUME_CAPABILITIES: &str = "message-tags batch echo-message server-time chatroom.dev/resume";
+const ALLOW_STAFF_YAML: &str = "allow: [{claims: {groups: [staff]}}]";
+/// Configuration fragment that makes `ann` a server operator and an operator of `#lounge`.
+const ANN_IS_OPERATOR_YAML: &str =
+    "operators: [ann]}\nchat: {channels: [{name: '#lounge', operators: [ann]}]";
 
 /// A node and its identity provider.
 struct Room {
@@ -32,7 +34,10 @@ struct Room {
     dir: TempDir,
 }
 
-/// `oidc` are keys of the provider. `rest` are further keys of `accounts`, and the text after them but for the last brace.
+/// Returns a node configuration that uses `provider`.
+///
+/// `oidc` is inserted into `accounts.oidc`, and `rest` into `accounts`. `rest` may close `accounts` and open
+/// another section, whose closing brace this function adds.
 fn yaml(provider: &Provider, dir: &TempDir, oidc: &str, rest: &str) -> String {
     let (issuer, ca) = (&provider.issuer, dir.path().join("ca.crt"));
     let provider = format!("issuer: '{issuer}', clientId: chat, caFile: '{}'", ca.display());
@@ -60,14 +65,14 @@ impl Room {
         until("the node has reloaded its file", || reloads() > before);
     }
 
-    /// The node stops gracefully, so it starts from a snapshot.
+    /// Restarts the node with a new configuration. The node stops gracefully, so it restarts from a snapshot.
     fn restart(&mut self, oidc: &str, rest: &str) {
         self.node.signal(Signal::TERM);
         self.node.wait();
         self.node = Node::start_with(&self.data(), &yaml(&self.provider, &self.dir, oidc, rest));
     }
 
-    /// A token with these claims that is newer than all before.
+    /// Returns a token with `claims` whose issue time is later than that of all previous tokens.
     fn token(&self, mut claims: Value) -> String {
         static ISSUED_AT: AtomicU64 = AtomicU64::new(1);
         let issued_at = ISSUED_AT.fetch_add(1, Ordering::Relaxed);
@@ -77,7 +82,7 @@ impl Room {
         self.provider.sign(&claims.to_string())
     }
 
-    /// The token of somebody whose subject is the name.
+    /// Returns a token with `name` as both subject and username, and with `groups` as the `groups` claim.
     fn member(&self, name: &str, groups: &[&str]) -> String {
         self.token(json!({"sub": name, "preferred_username": name, "groups": groups}))
     }
@@ -110,13 +115,15 @@ impl Room {
 
     fn resumes(&self, token: &str) -> bool {
         let mut client = Client::tcp(&self.node);
-        for line in [&*format!("CAP REQ :{RESUME}"), &format!("RESUME {token} *"), "CAP END"] {
+        for line in [&*format!("CAP REQ :{RESUME_CAPABILITIES}"), &format!("RESUME {token} *"), "CAP END"] {
             client.send(line);
         }
         client.wait_any(&["RESUME SUCCESS", "FAIL RESUME"]).contains("SUCCESS")
     }
 
-    /// The status and body of the node's answer to the code of a sign-in. The provider's ID token is the code.
+    /// Posts an authorization code to the node's `/sign-in` route, and returns the status code and the body.
+    ///
+    /// The mock provider returns the code itself as the ID token.
     fn exchange(&self, code: &str) -> (u16, String) {
         let head = "POST /sign-in HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length";
         let (status, _, body) =
@@ -134,10 +141,11 @@ fn set_password(client: &mut Client) {
     client.wait("Your password is changed");
 }
 
-/// Whether the client becomes server operator, and operator of `#lounge`.
+/// Returns whether the client can become a server operator, and whether it is an operator of `#lounge`, in
+/// that order.
 fn rights(client: &mut Client, account: &str) -> [bool; 2] {
     client.join("#lounge");
-    // The rank is proposed with the join, so it comes before this in the same shard.
+    // The operator rank is proposed together with the JOIN, so it precedes this TOPIC in the same shard.
     client.send("TOPIC #lounge :Mine");
     let in_channel = client.wait_any(&["TOPIC #lounge", " 482 "]).contains("TOPIC");
     client.send(&format!("OPER {account}"));
@@ -146,7 +154,7 @@ fn rights(client: &mut Client, account: &str) -> [bool; 2] {
 
 #[test]
 fn an_address_alone_gives_a_new_account_no_rights() {
-    let mut room = Room::start("", ANN);
+    let mut room = Room::start("", ANN_IS_OPERATOR_YAML);
     let mut stranger = room.enter("ann", &room.addressed("stranger", "ann@other.example", true), "");
     assert_eq!(rights(&mut stranger, "ann"), [false, false]);
     set_password(&mut stranger);
@@ -154,22 +162,23 @@ fn an_address_alone_gives_a_new_account_no_rights() {
     assert!(stranger.wait_any(&[" 381 ", " 491 "]).contains("accounts.oidc.allow"));
     drop(stranger);
 
-    // Anybody can have a verified address, and another name at the provider changes nothing.
-    room.restart("allow: [{requireVerifiedEmail: true}]", ANN);
+    // A verified email address is not enough, since anyone can have one. Neither is a new username at the
+    // provider.
+    room.restart("allow: [{requireVerifiedEmail: true}]", ANN_IS_OPERATOR_YAML);
     let renamed = json!({"sub": "stranger", "preferred_username": "ann", "email": "a@b.example", "email_verified": true});
     assert_eq!(rights(&mut room.enter("ann", &room.token(renamed), ""), "ann"), [false, false]);
 }
 
 #[test]
 fn a_rule_about_domains_shuts_strangers_out_and_gives_names_their_rights() {
-    let room = Room::start("", ANN);
+    let room = Room::start("", ANN_IS_OPERATOR_YAML);
     let mut ann = room.enter("ann", &room.addressed("1", "ann@example.org", true), "");
     let mut eve = room.enter("eve", &room.addressed("2", "eve@other.example", true), "");
     let mut ben = Client::registered(&room.node, "ben");
     ben.send("NS REGISTER correct-horse");
     ben.wait(" 900 ");
 
-    room.reload("allow: [{domains: [example.org]}]", ANN);
+    room.reload("allow: [{domains: [example.org]}]", ANN_IS_OPERATOR_YAML);
     eve.wait(ENDED);
     assert_eq!(rights(&mut ann, "ann"), [true, true]);
     room.refuses(&room.addressed("2", "eve@other.example", true), NOT_ADMITTED);
@@ -182,9 +191,9 @@ fn a_rule_about_domains_shuts_strangers_out_and_gives_names_their_rights() {
 
 #[test]
 fn leaving_a_group_closes_every_way_in() {
-    let room = Room::start(STAFF, "required: true");
+    let room = Room::start(ALLOW_STAFF_YAML, "required: true");
     let earlier = room.member("ann", &["staff"]);
-    let mut ann = room.enter("ann", &earlier, &format!("{RESUME} chatroom.dev/sign-in"));
+    let mut ann = room.enter("ann", &earlier, &format!("{RESUME_CAPABILITIES} chatroom.dev/sign-in"));
     let resume = last_word(&ann.wait("RESUME TOKEN"));
     ann.wait("SIGNIN TOKEN");
     set_password(&mut ann);
@@ -211,10 +220,10 @@ fn leaving_a_group_closes_every_way_in() {
 
 #[test]
 fn claims_count_only_for_a_while() {
-    let room = Room::start(STAFF, "");
+    let room = Room::start(ALLOW_STAFF_YAML, "");
     let mut ann = room.enter("ann", &room.member("ann", &["staff"]), "");
     set_password(&mut ann);
-    room.reload(&format!("{STAFF}, recheckAfter: 1s"), "");
+    room.reload(&format!("{ALLOW_STAFF_YAML}, recheckAfter: 1s"), "");
     ann.wait(ENDED);
     assert!(!room.accepts("PLAIN", "\0ann\0correct-horse"));
 }
@@ -259,7 +268,7 @@ fn below_level_5_no_stranger_gets_in_or_gets_rights_and_accounts_keep_theirs() {
     assert!(!room.accepts("PLAIN", "\0ann\0correct-horse"));
     room.enter("ann", &room.addressed("1", "ann@example.org", true), "");
 
-    room.restart("", ANN);
+    room.restart("", ANN_IS_OPERATOR_YAML);
     until("the level has risen", || room.node.status().feature_level >= 5);
     let mut ann = room.enter("ann", &room.addressed("1", "ann@example.org", true), "");
     assert_eq!(rights(&mut ann, "ann"), [true, true]);
@@ -292,10 +301,10 @@ fn accounts_outlast_a_new_issuer_and_a_new_client() {
 
 #[test]
 fn a_link_gives_an_account_to_one_person_and_ends_the_former_owner() {
-    let room = Room::start("", ANN);
+    let room = Room::start("", ANN_IS_OPERATOR_YAML);
     let mut former = room.enter("ann", &room.addressed("old", "ann@other.example", true), "");
     set_password(&mut former);
-    room.reload("links: {ann: new}", ANN);
+    room.reload("links: {ann: new}", ANN_IS_OPERATOR_YAML);
     room.refuses(&room.member("ann", &[]), "belongs to somebody else");
 
     let mut ann = room.enter("ann", &room.addressed("new", "ann.smith@example.org", true), "");
@@ -307,7 +316,7 @@ fn a_link_gives_an_account_to_one_person_and_ends_the_former_owner() {
 
 #[test]
 fn missing_claims_come_from_user_info_about_the_same_person() {
-    let room = Room::start(STAFF, "");
+    let room = Room::start(ALLOW_STAFF_YAML, "");
     let complete = room.member("ben", &["staff"]);
     assert_eq!(room.exchange(&complete), (200, complete));
 

@@ -1,4 +1,5 @@
-//! Rooms with split history: they grow, shrink, lose disks, and are restored, and every node pages to the first message.
+//! Tests rooms with split history, in which only a shard's voters store its history. The rooms grow, shrink,
+//! lose disks and are restored, and every node must still serve the complete history.
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
@@ -106,7 +107,8 @@ impl SplitRoom {
         stored.map_or_else(|| (1..=SHARDS).collect(), |stored| stored.shards_with(HistoryExtent::Whole))
     }
 
-    /// Waits until the nodes have equal parts, and each has the history of just the shards in which it votes.
+    /// Waits until the shards are spread evenly over the nodes, and each node stores history only for the
+    /// shards in which it votes.
     fn wait_until_split(&self) {
         let all = usize::from(SHARDS * (2 * self.room.tolerate + 1));
         until("the history is split evenly", || {
@@ -124,7 +126,9 @@ impl SplitRoom {
         });
     }
 
-    /// A page may fail while a busy voter is late, but none may be incomplete.
+    /// Asserts that every node serves the complete history of `shards`.
+    ///
+    /// A page that fails because a busy voter responds late is retried. An incomplete page fails the test.
     fn assert_all_read(&mut self, shards: &[u16]) {
         for n in self.nodes.keys().copied().collect::<Vec<_>>() {
             let mut client = self.visit(n);
@@ -155,7 +159,7 @@ impl SplitRoom {
     }
 }
 
-/// The numbers of all messages in a shard's channel; `None` if a page fails.
+/// Returns the numbers of all messages in the shard's channel, oldest first, or `None` if a page fails.
 fn read_all(client: &mut Client, shard: u16) -> Option<Vec<usize>> {
     let channel = channel(shard);
     let (mut numbers, mut request) = (Vec::new(), format!("LATEST {channel} *"));

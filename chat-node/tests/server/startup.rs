@@ -92,7 +92,7 @@ fn a_corrupt_log_is_refused_with_its_segment() {
     assert!(error(&output).contains("wal-"), "{}", error(&output));
 }
 
-/// As with the Service of a room that has just become ready.
+/// `check` must retry a refused connection, as happens with the Service of a room that has just become ready.
 #[test]
 fn check_waits_for_a_server_that_is_about_to_listen() {
     let address = reserve();

@@ -1,4 +1,5 @@
-//! Rooms of several nodes whose log is in a store: a real server of each kind.
+//! Tests rooms of several nodes whose log is in a shared store, against a real Valkey, JetStream or
+//! PostgreSQL server.
 
 use std::time::{Duration, Instant};
 
@@ -15,11 +16,11 @@ use crate::{
 pub(crate) const RESUMABLE: &str =
     "message-tags batch echo-message server-time draft/chathistory chatroom.dev/id chatroom.dev/resume";
 
-/// A server of a store that rooms can use.
+/// A test server for a store that can hold a room's log.
 pub(crate) trait Store: StoreSetup + StoreServer {
-    /// Key in a node's configuration.
+    /// The store's key in the `log` section of a node's configuration.
     const KIND: &'static str;
-    /// The promise of its default settings, or those of the tests.
+    /// The durability that a node reports for this store, with the test server's settings.
     const DURABILITY: Durability;
 }
 
@@ -38,7 +39,7 @@ impl Store for chat_postgres::test_server::TestServer {
     const DURABILITY: Durability = Durability::LocalFsync;
 }
 
-/// Makes a test of each function for each store.
+/// Generates one test per store for each of the listed generic functions.
 macro_rules! on_every_store {
     ($($test:ident)*) => {
         mod valkey {
@@ -69,7 +70,7 @@ on_every_store! {
     a_resume_reports_a_gap_after_a_store_restore
 }
 
-/// A room with its store, to which nodes can be added.
+/// A room whose log is in a store of type `S`. It owns the store's server, and starts nodes on demand.
 pub(crate) struct RoomOn<S> {
     pub(crate) server: S,
     temp_dir: TempDir,
@@ -83,19 +84,20 @@ impl<S: Store> RoomOn<S> {
         Self { server: S::start(), temp_dir: temp_dir(), nodes: 0 }
     }
 
-    /// Starts a further node.
+    /// Starts another node, and waits until it is ready.
     pub(crate) fn node(&mut self) -> Node {
         self.node_with("")
     }
 
-    /// The same with further lines in its configuration.
+    /// Starts another node with the extra configuration `lines`, and waits until it is ready.
     pub(crate) fn node_with(&mut self, lines: &str) -> Node {
         self.nodes += 1;
         let yaml = format!("{lines}{}", self.config());
         Node::start_with(&self.temp_dir.path().join(format!("node-{}", self.nodes)), &yaml)
     }
 
-    /// Rewrites the file of a node, counted from 1, as [`Self::node_with`] would.
+    /// Rewrites a node's configuration file with the extra configuration `lines`. Nodes are numbered from 1
+    /// in start order.
     pub(crate) fn reconfigure(&self, node: u32, lines: &str) {
         let file = self.temp_dir.path().join(format!("node-{node}.yaml"));
         std::fs::write(file, format!("{lines}{}", self.config())).expect("written");
@@ -111,7 +113,7 @@ impl<S: Store> RoomOn<S> {
     }
 }
 
-/// The resume token of a client that has just registered.
+/// Waits for the resume token that the server sends after registration, and returns it.
 pub(crate) fn token(client: &mut Client) -> String {
     let line = client.wait("RESUME TOKEN ");
     line.rsplit(' ').next().expect("a token").to_owned()
@@ -127,7 +129,7 @@ pub(crate) fn resume(node: &Node, token: &str, seen: &[&str]) -> Client {
     client
 }
 
-/// Together they are larger than a store takes in one request.
+/// Sends a burst of messages whose total size exceeds what a store accepts in one request.
 fn a_burst_of_the_largest_messages_is_stored_and_found<S: Store>() {
     const MESSAGES: usize = 80;
     let mut room = RoomOn::<S>::new();
@@ -223,7 +225,7 @@ fn a_store_restart_loses_nothing_and_keeps_connections<S: Store>() {
     ann.send("PRIVMSG #lounge :before");
     ann.wait(":before");
     room.server.kill();
-    // Reads still work; after a while writes are refused.
+    // Reads still work. After a while, writes are rejected.
     ann.send("NAMES #lounge");
     ann.wait(" 366 ");
     let waiting = eventually("the node is read-only", || {
@@ -293,7 +295,7 @@ fn a_store_that_evicts_keys_is_refused() {
     assert!(errors.contains("maxmemory-policy noeviction"), "{errors}");
 }
 
-/// What fills it is the log, which a snapshot makes obsolete.
+/// The store fills up with log entries, which the node can remove after it writes a snapshot.
 #[test]
 fn a_full_store_makes_space_for_itself() {
     let mut room = Room::new();
@@ -327,7 +329,7 @@ fn a_full_store_makes_space_for_itself() {
         accepted == 100
     });
     drop((one, two));
-    // What was trimmed is in the snapshots.
+    // A new node must be able to start, because the snapshots cover the removed entries.
     let three = room.node();
     Client::tcp(&three).register("ann", "").join("#lounge");
 }
@@ -396,7 +398,7 @@ fn a_drained_node_exits_at_once_and_clients_resume_elsewhere<S: Store>() {
     assert!(line.contains("ann!"), "{line}");
 }
 
-/// Says something in #lounge, and returns its msgid.
+/// Sends a message to `#lounge`, waits for its echo, and returns its msgid.
 fn say(client: &mut Client, text: &str) -> String {
     let message = format!("PRIVMSG #lounge :{text}");
     client.send(&message);
@@ -425,7 +427,7 @@ fn a_resume_continues_after_a_store_restart<S: Store>() {
     assert_ne!(stream(&before), stream(&after), "a restarted store must get a new lineage");
 }
 
-/// The stream in a msgid: its part before the position.
+/// Returns the part of a msgid before the position, which identifies the shard and its lineage.
 pub(crate) fn stream(msgid: &str) -> &str {
     msgid.rsplit_once('-').expect("a msgid").0
 }
@@ -448,7 +450,7 @@ fn a_resume_reports_a_gap_after_a_store_restore<S: Store>() {
     one.kill();
     room.server.kill();
     room.server.restore(&backup);
-    // A lineage's number is its start in seconds. Wait, so that the new one differs from the lost
+    // A lineage is numbered by its start time in seconds. Wait, so that the new lineage differs from the lost
     // one.
     std::thread::sleep(std::time::Duration::from_millis(1_100));
     room.server.run();

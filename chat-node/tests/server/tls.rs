@@ -36,7 +36,8 @@ impl Fixture {
         Self::with(2090, "")
     }
 
-    /// `more` has further keys of `listeners.ircs`.
+    /// Starts a node whose certificate expires in `until_year`. `more` is appended to the keys of
+    /// `listeners.ircs`.
     fn with(until_year: i32, more: &str) -> Self {
         Self::spawn(program(), until_year, |keys| {
             let listener = format!("address: '{ANY_PORT}', {keys}");
@@ -44,7 +45,10 @@ impl Fixture {
         })
     }
 
-    /// `yaml` makes the configuration from [`Mount::keys`].
+    /// Starts a node with `command` and a certificate that expires in `until_year`.
+    ///
+    /// `yaml` receives the certificate settings from [`SecretMount::listener_yaml`], and returns the node's
+    /// configuration.
     pub(crate) fn spawn(command: Command, until_year: i32, yaml: impl FnOnce(&str) -> String) -> Self {
         let data = temp_dir();
         let authority = Authority::default();
@@ -66,14 +70,14 @@ impl Fixture {
         self.node.metric(&format!("chat_certificate_not_after_seconds{{listener=\"{listener}\"}}"))
     }
 
-    /// The certificate that the node presents to new connections.
+    /// Returns the certificate that `listener` presents to new connections.
     fn shown(&self, listener: &str) -> Vec<u8> {
         pki::shown(self.node.address(listener), &self.trusting, NAME).expect("a handshake")
     }
 }
 
-/// Runs `chat-node check` against the TLS listener with these arguments; returns its output, or its
-/// errors if it fails.
+/// Runs `chat-node check` against the TLS listener with extra `arguments`. Returns stdout on success, and
+/// stderr on failure.
 fn check(fixture: &Fixture, arguments: &[&str]) -> Result<String, String> {
     let address = fixture.node.address("ircs").to_string();
     outcome(program().args(["check", &address, "--timeout", "120"]).args(arguments))
@@ -82,7 +86,7 @@ fn check(fixture: &Fixture, arguments: &[&str]) -> Result<String, String> {
 #[test]
 fn a_certificate_signs_in() {
     let fixture = Fixture::new();
-    // People make their certificates themselves: no authority that the node knows has to sign them.
+    // Users create their own client certificates, so the node does not need to trust the issuer.
     let (own, other) = (Authority::default().issue("phone"), Authority::default().issue("phone"));
     let connect = |certificate: &Pair| {
         let config = client_config(&fixture.authority.certificate, Some(certificate));
@@ -199,8 +203,8 @@ fn plaintext_on_a_tls_port_is_explained() {
 #[test]
 fn frames_right_after_the_handshake_are_processed() {
     let fixture = Fixture::new();
-    // Both are more than the HTTP server reads at a time. The rest of the first is only in the
-    // buffer of TLS, that of the second also in the socket.
+    // Both counts exceed what the HTTP server reads at once. With the first count, the remainder is only in
+    // the TLS buffer. With the second, part of it is still in the socket.
     for lines in [900, 3_000] {
         send_after_the_handshake(&fixture, lines);
     }

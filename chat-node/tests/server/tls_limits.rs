@@ -10,7 +10,7 @@ use crate::{
     tls::Fixture,
 };
 
-/// `limits` is the configuration's `limits` section in YAML.
+/// Starts a node with a TLS listener. `limits` is the `limits` section of its configuration in YAML.
 fn start(limits: &str) -> Fixture {
     let yaml = |keys: &str| format!("{limits}listeners: {{ircs: {{address: '{ANY_PORT}', {keys}}}}}\n");
     Fixture::spawn(program(), 2090, yaml)
@@ -115,7 +115,7 @@ fn garbage_ends_the_connection() {
     let node_full = start(&limits("maxConnections: 1"));
     let _first = slow(&node_full, "first", "");
     let connect = || Client::connect(node_full.node.address("ircs"));
-    let _in_the_place_of_a_returning_client = connect();
+    let _occupies_the_resume_slot = connect();
     assert_eq!(
         connect().rest(),
         (Vec::new(), End::Closed),

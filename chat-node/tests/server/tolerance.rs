@@ -1,4 +1,4 @@
-//! The number of node failures that a room tolerates rises and falls while people talk.
+//! Tests raising and lowering the number of node failures that a room tolerates while clients send messages.
 
 use std::{
     sync::{
@@ -14,14 +14,14 @@ use crate::{
     room::{Room, join, status},
 };
 
-/// Starts a node whose configuration file has this revision and tolerance.
+/// Starts node `n` with the given settings revision and number of tolerated node failures.
 fn start(room: &mut Room, n: usize, revision: u64, tolerate: u16) -> Starting {
     (room.shared.revision, room.tolerate) = (Some(revision), tolerate);
     room.start(n)
 }
 
-/// Waits as an operator does: until the room has agreed on the tolerance, and every shard has the
-/// voters for it.
+/// Waits until the room has committed `node_failures` as its fault tolerance and every shard has the matching
+/// number of voters. The Kubernetes operator waits for the same condition.
 fn wait_for_tolerance(room: &Room, node_failures: u16) {
     let voters = 2 * usize::from(node_failures) + 1;
     eventually(&format!("every shard has {voters} voters"), || {
@@ -32,8 +32,8 @@ fn wait_for_tolerance(room: &Room, node_failures: u16) {
     });
 }
 
-/// Sends numbered messages, each after the acknowledgement of the one before it, until it is told to
-/// stop. Returns how many there were.
+/// Spawns a client that sends numbered messages, one at a time, until `stop` is set. The thread returns the
+/// number of messages.
 fn talk(node: &Node, nick: &'static str, stop: &Arc<AtomicBool>) -> JoinHandle<usize> {
     let (mut client, stop) = (join(node, nick), Arc::clone(stop));
     spawn(move || {
@@ -49,7 +49,8 @@ fn talk(node: &Node, nick: &'static str, stop: &Arc<AtomicBool>) -> JoinHandle<u
     })
 }
 
-/// Reads until both speakers have stopped. Returns the numbers that each of them sent.
+/// Spawns a client that reads until both speakers have stopped. The thread returns the message numbers
+/// received from each speaker.
 fn listen(node: &Node, nick: &str) -> JoinHandle<[Vec<usize>; 2]> {
     let mut client: Client = join(node, nick);
     spawn(move || {
@@ -78,7 +79,7 @@ fn tolerance_rises_and_falls_while_people_talk() {
     let mut listeners = vec![listen(&first, "lis0")];
     let mut speakers = vec![talk(&first, "ann", &stop)];
 
-    // The first node still has the old file. It follows what the room has agreed on.
+    // The first node keeps its old configuration file, but follows the tolerance that the room has committed.
     let second = start(&mut room, 1, 2, 1).ready();
     listeners.push(listen(&second, "lis1"));
     let third = start(&mut room, 2, 2, 1).ready();
@@ -90,11 +91,11 @@ fn tolerance_rises_and_falls_while_people_talk() {
     let fifth = start(&mut room, 4, 3, 2).ready();
     let fourth = fourth.ready();
     wait_for_tolerance(&room, 2);
-    // Any two may fail, also without notice.
+    // Any two nodes may fail, even without a graceful shutdown.
     fourth.kill();
     fifth.kill();
 
-    // One restarted node with a newer file is enough.
+    // One restarted node with a newer settings revision is enough to change the tolerance.
     let fourth = start(&mut room, 3, 4, 1).ready();
     wait_for_tolerance(&room, 1);
     fourth.kill();

@@ -1,5 +1,5 @@
-//! The transcripts of the session layer, against real nodes: over TCP, over WebSocket, and with the clients
-//! on different nodes of a room.
+//! Runs the session crate's transcripts against real nodes: over TCP, over WebSocket, and with the clients
+//! spread over the nodes of a room.
 
 use std::{
     fs,
@@ -17,7 +17,7 @@ mod probe;
 mod server;
 mod settings;
 
-/// Steps that need nothing but clients. The others act on a node from inside.
+/// Transcript directives that need only clients. All other directives need access to a node's internals.
 const STEPS: [&str; 12] = [
     "@account",
     "@clear",
@@ -33,7 +33,8 @@ const STEPS: [&str; 12] = [
     "@token",
 ];
 
-/// Transcripts that name how many users there are, or hosts that no address stands for.
+/// Transcripts that cannot run against real nodes. They depend on the number of users, or on host names that
+/// are not mapped to addresses.
 const NOT_PLAYED: [&str; 4] = ["lusers.irc", "registration-refused.irc", "server.irc", "who.irc"];
 
 struct Transcript {
@@ -42,7 +43,7 @@ struct Transcript {
 }
 
 impl Transcript {
-    /// All transcripts that clients alone can play, in a few seconds.
+    /// Returns all transcripts that need only clients and finish within a few seconds.
     fn all() -> Vec<Self> {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("session/tests/transcripts");
         let mut all: Vec<Self> = fs::read_dir(&folder)
@@ -59,7 +60,7 @@ impl Transcript {
         all
     }
 
-    /// Whether the next transcript can use the same room.
+    /// Returns whether the transcript leaves no state behind, so that the next transcript can reuse the room.
     fn leaves_nothing(&self) -> bool {
         let traces = ["@set", "@account", "@disconnect", "REGISTER ", "chatroom.dev/resume", "WHOWAS"];
         !traces.iter().any(|trace| self.text.contains(trace))
@@ -77,17 +78,17 @@ impl Transcript {
             }
         };
         !NOT_PLAYED.contains(&&*self.name)
-            // The position of the directory moves with the clients of the tests.
+            // The tests' probe clients advance the directory shard's position, which this tag contains.
             && !self.text.contains("chatroom.dev/seen")
             && self.text.lines().filter(|line| line.starts_with('@')).all(needs_only_clients)
     }
 }
 
-/// Number of transcripts that run at the same time, each in a room of its own: most of them wait most of the
-/// time.
+/// Number of transcripts that run concurrently, each in its own room. Transcripts spend most of their time
+/// waiting.
 const AT_ONCE: usize = 5;
 
-/// Plays the transcripts, and reports those that fail.
+/// Runs the transcripts, and panics with a list of all failures.
 fn play<C: Connections>(transcripts: Vec<Transcript>) {
     let waiting = Mutex::new(transcripts.into_iter());
     let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).next();
@@ -124,7 +125,8 @@ fn transcripts_are_the_same_on_three_nodes_of_a_stateful_room() {
     if std::env::var_os("ALL_TRANSCRIPTS").is_some() {
         return play::<StatefulRoom>(transcripts);
     }
-    // Such a room takes seconds of CPU to start, so one has to do for all that leave nothing behind.
+    // A stateful room takes seconds of CPU time to start, so all transcripts that leave no state behind share
+    // one room.
     let (names, texts): (Vec<_>, Vec<_>) = transcripts
         .into_iter()
         .filter(Transcript::leaves_nothing)

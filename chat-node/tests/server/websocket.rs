@@ -15,9 +15,11 @@ use crate::{
 
 const TEXT: &str = "text.ircv3.net";
 
-/// A client's frame. Its mask is zero, so that the payload needs no masking.
-fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
-    let mut out = vec![first];
+/// Encodes a client's WebSocket frame. `first_byte` holds the FIN bit, the reserved bits and the opcode.
+///
+/// The masking key is zero, so the payload is sent unchanged.
+fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
+    let mut out = vec![first_byte];
     match payload.len() {
         length @ 0..=125 => out.push(0x80 | u8::try_from(length).expect("small")),
         length @ 126..=0xffff => {
@@ -89,7 +91,7 @@ fn violations_end_the_connection_with_their_code() {
         ("not UTF-8", frame(0x81, b"\xff\xff"), 1007),
     ]
     .into_iter()
-    // Alone, and behind a command that is still under way.
+    // Send each violation after a command that is still in progress, and also on its own.
     .flat_map(|(what, bytes, code)| {
         [(what, [frame(0x81, b"JOIN #a"), bytes.clone()].concat(), code), (what, bytes, code)]
     })

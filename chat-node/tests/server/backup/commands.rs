@@ -1,4 +1,4 @@
-//! The commands `backup` and `restore`, with folders on a disk.
+//! Tests the `backup` and `restore` commands with local directories.
 
 use std::{
     fs,
@@ -24,7 +24,7 @@ use crate::{
 const ON_ADMIN: &str = "listeners: {backupsOnAdmin: true}\n";
 pub(super) const LOCAL: &str = "log: {local: {shards: 2}}\n";
 
-/// The output of a command: to stdout if it succeeded, otherwise to stderr.
+/// Runs `command`, and returns its stdout on success or its stderr on failure.
 pub(crate) fn outcome(command: &mut Command) -> Result<String, String> {
     let output = fixtures::output(command);
     let text = |bytes| String::from_utf8(bytes).expect("text");
@@ -37,7 +37,7 @@ pub(super) fn fails_with(command: &mut Command, words: &[&str]) {
     assert!(words.iter().all(|word| error.contains(word)), "{error}");
 }
 
-/// A node alone that sends backups, and a folder for them.
+/// A standalone node that serves backups, and a temporary directory to store them in.
 pub(super) struct Original {
     pub(super) node: Node,
     pub(super) directory: TempDir,
@@ -46,7 +46,7 @@ pub(super) struct Original {
 impl Original {
     pub(super) fn start() -> Self {
         let directory = temp_dir();
-        // A revision that a new room has yet to reach.
+        // Use a settings revision that is higher than that of the restored room's configuration.
         let yaml = format!("{NO_RATE_LIMIT}{LOCAL}{ON_ADMIN}revision: 70\nchat: {{motd: Old}}\n");
         Self { node: Node::start_with(&directory.path().join("data"), &yaml), directory }
     }
@@ -131,7 +131,7 @@ fn every_member_gets_what_the_first_one_was_restored_with() {
     ann.resumes(&nodes[1]);
 }
 
-/// The room moves from a disk into a store, and from there onto a disk again.
+/// Restores a backup of a local log into a store, and then a backup of that store into a local log.
 fn a_backup_fits_a_store<S: Store>() {
     let original = Original::start();
     let (ann, backup_file) = Witness::of(&original.node, || original.back_up());
@@ -305,7 +305,8 @@ fn a_member_that_is_behind_catches_up_before_it_sends_a_backup() {
     let mut writer = join(&nodes[0], "writer");
     nodes[2].signal(Signal::STOP);
     let tags = format!("@+filler={}", "x".repeat(4000));
-    // In rounds, since the echoes would overflow the writer's queue. After some seconds, the others give the member up.
+    // Send in rounds, because the echoes would overflow the writer's output queue. Stop after one second,
+    // because the other members declare the stopped member dead after a few seconds.
     let stopped = std::time::Instant::now();
     for round in (0..40).take_while(|_| stopped.elapsed() < Duration::from_secs(1)) {
         (0..50).for_each(|_| writer.send(&format!("{tags} PRIVMSG #lounge :filler")));
@@ -313,7 +314,8 @@ fn a_member_that_is_behind_catches_up_before_it_sends_a_backup() {
     }
     let last = "acknowledged before the backup";
     say(&mut writer, last);
-    // The request waits for the member, which finds it before the entries that it has missed.
+    // Queue the backup request while the member is stopped, so that the member sees it before the missed
+    // entries.
     let mut command = backup(&nodes[2], folder.path());
     let taking = thread::spawn(move || outcome(&mut command));
     thread::sleep(Duration::from_millis(300));

@@ -39,7 +39,8 @@ impl Original {
         path
     }
 
-    /// Returns the only file of the folder.
+    /// Takes a backup that is encrypted to `recipient`, and returns its path. The backup directory must have
+    /// been empty.
     fn back_up_to(&self, recipient: &str) -> PathBuf {
         outcome(backup(&self.node, self.folder()).args(["--recipient", recipient])).expect("a backup");
         let [name] = files(&self.folder()).try_into().expect("one file");
@@ -145,7 +146,7 @@ fn plain_backups_expire_behind_encrypted_ones() {
     assert!(left.len() == 1 && left[0].ends_with(".age"), "{left:?}");
 }
 
-/// These tests need the programs `age` and `age-keygen` in PATH.
+/// Tests that need the `age` and `age-keygen` binaries in `PATH`.
 mod age_tool {
     use super::*;
 

@@ -1,4 +1,5 @@
-//! What a folder has: the command `backups`, the optional restore, and backups of other rooms.
+//! Tests the handling of a backup directory's contents: the `backups` command, `restore --optional`, and
+//! backups of other rooms.
 
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 
@@ -13,7 +14,7 @@ pub(super) fn list(from: impl AsRef<Path>) -> Command {
     command
 }
 
-/// The names and sizes that a command `backups` prints.
+/// Runs a `backups` command, and returns the name and the size in bytes of each listed backup.
 pub(super) fn listed(mut command: Command) -> Vec<(String, u64)> {
     let json = outcome(command.args(["--output", "json"])).expect("a list");
     let BackupList { backups } = serde_json::from_str(&json).expect("JSON");
@@ -82,7 +83,8 @@ fn an_optional_restore_starts_empty_only_from_an_empty_folder() {
 
     let file = original.back_up();
     assert!(matches!(report(&mut optional(&folder)), Report::Restored { .. }));
-    // Nobody has heard of that restore, and now its backup is gone.
+    // Simulate a retry: the result of the previous restore was never recorded, and its backup has been
+    // deleted since.
     fs::remove_file(file).unwrap();
     fails_with(&mut optional(&folder), &["there is no backup in"]);
 

@@ -1,4 +1,5 @@
-//! A room whose data is gone tells itself from the earlier one, and spares its backups.
+//! Tests that a room that has lost its data gets a new data ID, and does not expire the backups of the
+//! earlier data.
 
 use std::{
     fs,
@@ -17,7 +18,8 @@ fn data_id(node: &Node) -> String {
     eventually("the room's data has an ID", || node.status().data_id)
 }
 
-/// Takes backups until one has expired, and returns the one that is kept.
+/// Takes backups with `--keep 1` until the first backup has expired, and returns the path of the remaining
+/// backup.
 fn rotate(node: &Node, folder: &Path) -> PathBuf {
     let back_up = || {
         let printed = outcome(backup(node, folder).args(["--keep", "1"])).expect("a backup");
@@ -25,7 +27,7 @@ fn rotate(node: &Node, folder: &Path) -> PathBuf {
     };
     let first = back_up();
     let mut last = first.clone();
-    // Names have whole seconds.
+    // Backup names have a resolution of one second, so several backups may be needed.
     until("the first backup has expired", || {
         last = back_up();
         !first.exists()

@@ -1,4 +1,4 @@
-//! The commands `backup` and `restore`, with a real server that speaks S3.
+//! Tests the `backup` and `restore` commands against a real S3-compatible server.
 
 use std::{fs, process::Command, thread};
 
@@ -20,15 +20,15 @@ use crate::{
 
 pub(super) const FOLDER: &str = "s3://backups/team/lounge";
 
-/// Gives the command no other variables than those of the test's server.
+/// Replaces the environment of `command` with the S3 `endpoint` and the test server's credentials.
 pub(super) fn at(mut command: Command, endpoint: &str) -> Command {
     command.env_clear().env("AWS_ENDPOINT_URL", endpoint).env("AWS_ACCESS_KEY_ID", ACCESS_KEY);
-    // As `kubectl create secret --from-file` stores it.
+    // Add a trailing newline, as in a Secret created with `kubectl create secret --from-file`.
     command.env("AWS_SECRET_ACCESS_KEY", format!("{SECRET_KEY}\n"));
     command
 }
 
-/// Fills the history with more than one part of an upload, which cannot be compressed.
+/// Fills the history with incompressible messages, so that a backup needs a multipart upload.
 pub(super) fn fill(node: &Node) {
     let mut writer = Client::tcp(node).register("writer", "message-tags echo-message");
     for channel in 0..4 {

@@ -1,4 +1,5 @@
-//! Answers of AWS, of proxies and of other servers that SeaweedFS does not give. A local listener gives them.
+//! Tests S3 responses that AWS, proxies and other servers send, but SeaweedFS does not. A local mock server
+//! sends them.
 
 use std::{
     io::{self, BufRead, BufReader, Read, Write},
@@ -15,9 +16,11 @@ use super::{
 
 const STORED: &str = "200 OK\r\netag: \"1\"\r\n\r\n";
 
-/// Starts a listener, and returns its URL. `answer` gets the head of a request in lower case, and returns the status,
-/// further headers, an empty line and the body.
-fn listen(answer: impl Fn(&str) -> String + Send + 'static) -> String {
+/// Starts a mock HTTP server, and returns its URL.
+///
+/// `respond` receives the request head in lowercase. It returns the status, any headers, an empty line and
+/// the body.
+fn listen(respond: impl Fn(&str) -> String + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("bound"));
     let serve = move |stream: TcpStream| {
@@ -26,8 +29,8 @@ fn listen(answer: impl Fn(&str) -> String + Send + 'static) -> String {
         let head = head.to_lowercase();
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
         io::copy(&mut reader.take(length.unwrap_or(0)), &mut io::sink())?;
-        let answer = answer(&head);
-        let (head, body) = answer.split_once("\r\n\r\n").expect("an empty line");
+        let response = respond(&head);
+        let (head, body) = response.split_once("\r\n\r\n").expect("an empty line");
         write!(
             &stream,
             "HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
@@ -42,7 +45,7 @@ fn error(status: &str, code: &str, message: &str) -> String {
     format!("{status}\r\n\r\n<Error><Code>{code}</Code><Message>{message}</Message></Error>")
 }
 
-/// The answer of a server that accepts an upload, and lets nobody list.
+/// Returns the response of a server that accepts uploads but denies listing.
 fn accept(request: &str) -> String {
     match request.split(' ').next() {
         Some("post") if request.contains("?uploads") => {
@@ -110,7 +113,7 @@ fn a_refusal_keeps_the_message_of_the_server_and_is_not_waited_out() {
 #[test]
 fn a_server_in_trouble_is_waited_for() {
     let original = Original::start();
-    // More than the library's own retries.
+    // Fail more requests than the S3 client library retries by itself.
     let uploads = AtomicUsize::new(0);
     let endpoint = listen(move |request| match uploads.fetch_add(1, Ordering::Relaxed) {
         0..7 => "503 Service Unavailable\r\n\r\n".to_owned(),

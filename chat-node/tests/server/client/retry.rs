@@ -1,8 +1,8 @@
-//! Retries what a node refuses temporarily, as a real client does.
+//! Retries commands that a node rejects temporarily, as a real client does.
 //!
-//! On a busy host, a room may be read-only for a moment in any test: a leader misses its heartbeats, or a snapshot is
-//! late. A test that expects a refusal calls [`Client::wait_for_refusal`], and one that forbids or counts refusals calls
-//! [`Client::disable_retries`].
+//! On a busy host, a room may be briefly read-only in any test, because a leader misses its heartbeats or a
+//! snapshot is late. A test that expects a rejection calls [`Client::wait_for_refusal`]. A test that forbids
+//! or counts rejections calls [`Client::disable_retries`].
 
 use std::{
     collections::VecDeque,
@@ -19,16 +19,18 @@ use super::{Client, End, tag};
 use crate::{node::until, store};
 
 const PAUSE_BEFORE_RETRY: Duration = Duration::from_millis(100);
-/// Token of the PING whose PONG shows that the node has answered all earlier commands.
+/// Token of the PING that is used as a barrier. Its PONG shows that the node has replied to all earlier
+/// commands.
 const BARRIER: &str = "retry-barrier";
-/// The command in a refusal that does not say which one it refers to.
+/// Placeholder that a FAIL reply has instead of a command name if it does not identify the rejected command.
 const ANY_COMMAND: &str = "*";
 
-/// What a client has to remember in order to retry.
+/// The state that a client keeps in order to retry rejected commands.
 #[derive(Default)]
 pub(super) struct RetryState {
     is_disabled: bool,
-    /// Where to reconnect if the registration is refused. Only plain TCP connections are opened again.
+    /// Address to reconnect to if the registration is rejected. It is `None` except for plain TCP
+    /// connections.
     pub(super) address: Option<SocketAddr>,
     is_registered: bool,
     sent: Vec<String>,
@@ -41,12 +43,14 @@ impl RetryState {
         self.sent.extend(lines.split("\r\n").map(str::to_owned));
     }
 
-    /// Returns the sent lines that the refusals refer to, in order. A refusal names only a command, so this takes the
-    /// latest lines with that command, except those that the node has echoed since.
+    /// Returns the sent lines that `refusals` refer to, in the order in which they were sent.
+    ///
+    /// A FAIL reply contains only the command name. This function therefore picks the latest lines with that
+    /// command that the node has not echoed.
     ///
     /// # Panics
     ///
-    /// If no such line can be sent again by itself.
+    /// Panics if no line matches, or if the line is part of a batch and cannot be resent alone.
     fn refused_lines(&self, refusals: &[String]) -> Vec<String> {
         let was_echoed = |line: &&String| self.unread.iter().any(|echo| echo.ends_with(without_tags(line)));
         let mut newest_first = self.sent.iter().rev().filter(|line| !was_echoed(line));
@@ -66,7 +70,8 @@ impl RetryState {
 }
 
 impl Client {
-    /// Reads until a command is refused, and returns that line. The command is not retried.
+    /// Reads until a command is rejected with `READ_ONLY`, and returns that reply. The command is not
+    /// retried.
     #[track_caller]
     pub(crate) fn wait_for_refusal(&mut self) -> String {
         let was_disabled = mem::replace(&mut self.retry.is_disabled, true);
@@ -75,12 +80,14 @@ impl Client {
         refusal
     }
 
-    /// Passes all further refusals on to the test instead of retrying.
+    /// Turns off automatic retries, so that the test sees all further rejections.
     pub(crate) fn disable_retries(&mut self) {
         self.retry.is_disabled = true;
     }
 
-    /// Returns the next line that is not a temporary refusal, or `None` after a retry or at the deadline.
+    /// Returns the next line, and retries the command if the line is a temporary rejection.
+    ///
+    /// Returns `None` after a retry or at the deadline.
     pub(super) fn next_line(&mut self, deadline: Instant) -> Result<Option<String>, End> {
         if let Some(line) = self.retry.unread.pop_front() {
             return Ok(Some(line));
@@ -98,7 +105,8 @@ impl Client {
         Ok(None)
     }
 
-    /// The node closes the connection when it refuses a registration or a resume, so this starts over.
+    /// Reconnects and resends all lines. The node closes the connection when it rejects a registration or a
+    /// resume.
     fn register_again(&mut self, address: SocketAddr, refusal: &str) {
         eprintln!("reconnecting after: {refusal}");
         thread::sleep(PAUSE_BEFORE_RETRY);
@@ -106,7 +114,7 @@ impl Client {
         self.write(&self.retry.sent.join("\r\n"));
     }
 
-    /// Sends the refused commands again, until the node has accepted all of them.
+    /// Resends the rejected commands until the node has accepted all of them.
     fn resend_refused_commands(&mut self, first_refusal: String, deadline: Instant) -> Result<(), End> {
         eprintln!("retrying after: {first_refusal}");
         let mut refusals = vec![first_refusal];
@@ -122,7 +130,8 @@ impl Client {
         Ok(())
     }
 
-    /// Reads the replies to all commands sent so far. Returns the refusals, and keeps the other lines for the test.
+    /// Reads the replies to all commands sent so far. Returns the rejections, and queues the other lines for
+    /// the test.
     fn read_remaining_refusals(&mut self, deadline: Instant) -> Result<Vec<String>, End> {
         self.write(&format!("PING {BARRIER}"));
         let mut refusals = Vec::new();
@@ -143,8 +152,9 @@ fn without_tags(line: &str) -> &str {
     line.strip_prefix('@').and_then(|tagged| tagged.split_once(' ')).map_or(line, |(_, rest)| rest)
 }
 
-/// Returns the name of the command that a line refuses temporarily. A client without the capability `standard-replies`
-/// gets the refusal as a NOTICE.
+/// Returns the name of the rejected command if `line` is a temporary rejection.
+///
+/// A client without the `standard-replies` capability receives the rejection as a NOTICE.
 fn refused_command(line: &str) -> Option<&str> {
     let words: Vec<_> = without_tags(line).splitn(7, ' ').collect();
     match words[..] {

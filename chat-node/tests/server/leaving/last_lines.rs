@@ -1,7 +1,8 @@
-//! Lines that have reached the node's kernel are carried out, however the connection ends.
+//! Tests that lines which have reached the node's kernel are executed, however the connection is closed.
 //!
-//! The node stands still while a client writes and leaves, so the order of its reads and writes depends on the
-//! number of bytes alone: it reads 16 KiB of a connection in one turn, and writes the replies before it reads on.
+//! The node is paused with SIGSTOP while a client writes and disconnects. The order of the node's reads and
+//! writes then depends only on the number of bytes: it reads up to 16 KiB from a connection, and writes the
+//! replies before it reads more.
 
 use std::{fs, net::TcpStream, sync::Arc, time::Duration};
 
@@ -27,17 +28,19 @@ enum Transport {
 
 #[derive(Clone, Copy, Debug)]
 enum End {
-    /// The node's first write succeeds, and the client's host answers it with a reset.
+    /// The client closes normally. The node's first write succeeds, and the client's kernel responds with a
+    /// TCP reset.
     Close,
-    /// The node's first write fails.
+    /// The client resets the connection, so the node's first write fails.
     Reset,
-    /// A close frame or TLS's `close_notify` comes before the reset.
+    /// The client sends a WebSocket close frame or a TLS `close_notify`, and then resets the connection.
     Goodbye,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Start {
-    /// The lines wait for the session, and with more than 16 KiB of them the node stops reading.
+    /// The client has not registered. Its lines are queued until the session opens, and the node stops
+    /// reading once more than 16 KiB are queued.
     Unregistered,
     Joined,
 }
@@ -69,7 +72,7 @@ fn every_order(transport: Transport, ends: &[End]) {
     bob.join("#builds");
     for start in [Start::Unregistered, Start::Joined] {
         for &end in ends {
-            // One, two and three reads.
+            // The node needs one, two and three reads for these numbers of messages.
             for messages in [1, 6, 11] {
                 let nick = format!("{start:?}{end:?}{messages}");
                 write_and_leave(node, connect(node, transport, trusting), &nick, start, messages, end);
@@ -121,7 +124,8 @@ fn write_and_leave(node: &Node, mut client: Client, nick: &str, start: Start, me
     node.signal(Signal::CONT);
 }
 
-/// Whether the peer's kernel has acknowledged everything. A reset discards the rest.
+/// Returns whether the peer's kernel has acknowledged all bytes written to `stream`. A reset would discard
+/// unacknowledged bytes.
 fn is_acknowledged(stream: &TcpStream) -> bool {
     let ports =
         [stream.local_addr(), stream.peer_addr()].map(|end| format!(":{:04X}", end.expect("open").port()));

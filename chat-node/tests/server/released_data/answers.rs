@@ -1,17 +1,17 @@
-//! Questions about an existing room, and its answers.
+//! Queries about the data in a room, and recordings of the server's replies.
 //!
-//! A file records `NICK> line that the client sends` and `NICK< line that the server answers`.
-//! Later versions are asked the same questions and must give the same answers.
+//! A recording has the lines `NICK> line sent by the client` and `NICK< line sent by the server`. Later
+//! versions receive the same queries and must send the same replies.
 
 use std::{fmt::Write, net::SocketAddr};
 
 use super::{resumable_client::Session, scenario::Features};
 use crate::client::Client;
 
-/// A client's nick, and the line that it sends.
+/// A query, as the nick of a client and the line that the client sends.
 pub(super) type Question = (String, String);
 
-/// Questions that cover everything which the two resumed sessions can see.
+/// Returns queries that resume both sessions and cover everything that they can see.
 pub(super) fn questions(sessions: &[Session; 2], features: Features) -> Vec<Question> {
     let mut questions = Vec::new();
     for (session, day) in sessions.iter().zip(1..) {
@@ -53,7 +53,7 @@ pub(super) fn questions(sessions: &[Session; 2], features: Features) -> Vec<Ques
         }
     }
     if features >= Features::Accounts {
-        // The host that others see follows from a key in the data.
+        // The hidden host of a new client is derived from a key in the room's data.
         for line in ["NICK new", "USER new 0 * :New", "WHOIS new"] {
             questions.push(("new".to_owned(), line.to_owned()));
         }
@@ -61,7 +61,7 @@ pub(super) fn questions(sessions: &[Session; 2], features: Features) -> Vec<Ques
     questions
 }
 
-/// The questions of a file, without its answers.
+/// Returns the queries in a recording, without the replies.
 pub(super) fn questions_in(file: &str) -> Vec<Question> {
     file.lines()
         .filter_map(|line| line.split_once("> "))
@@ -70,7 +70,7 @@ pub(super) fn questions_in(file: &str) -> Vec<Question> {
         .collect()
 }
 
-/// Sends the questions, on one connection per nick; returns the file with questions and answers.
+/// Sends the queries, on one connection per nick, and returns a recording of the queries and replies.
 pub(super) fn ask(addresses: &[SocketAddr], questions: &[Question]) -> String {
     let mut file = String::new();
     let mut addresses = addresses.iter().cycle();
@@ -108,8 +108,8 @@ pub(super) fn ask(addresses: &[SocketAddr], questions: &[Question]) -> String {
     file
 }
 
-/// The part of a line that depends only on the room's data; `None` if the line depends on the
-/// program's version or on the time.
+/// Returns the part of a reply that depends only on the room's data, or `None` if the reply depends on the
+/// version or the time.
 fn comparable(line: &str) -> Option<&str> {
     let tagged = if line.starts_with('@') { line.split_once(' ')?.1 } else { line };
     let mut words = tagged.split(' ');

@@ -1,4 +1,4 @@
-//! Backups as samples: the commands `backup` and `restore`.
+//! Creates and restores the samples that are backups, with the `backup` and `restore` commands.
 
 use std::{fs, net::SocketAddr, path::Path};
 
@@ -8,27 +8,30 @@ use tempfile::TempDir;
 use super::rooms::{Local, Program, Room};
 use crate::{backup::encryption::Key, node::temp_dir};
 
-/// Extension of the file beside an encrypted sample that holds its private key.
+/// Extension of the file that holds the private key of an encrypted sample. The file is next to the sample's
+/// directory.
 const KEY_EXTENSION: &str = "age-key";
 
-/// Restores the backup in a folder, for a node with this data directory and configuration.
-pub(super) fn restore(program: Program, folder: &Path, data: &Path, yaml: &str) {
+/// Restores the backup in `backup_dir` for a node with the data directory `data` and the configuration
+/// `yaml`.
+pub(super) fn restore(program: Program, backup_dir: &Path, data: &Path, yaml: &str) {
     let config = data.with_extension("yaml");
     fs::write(&config, yaml).expect("written");
     let mut command = program.command();
-    command.arg("restore").arg("--from").arg(folder).arg("--config").arg(config);
-    let key_file = folder.with_extension(KEY_EXTENSION);
+    command.arg("restore").arg("--from").arg(backup_dir).arg("--config").arg(config);
+    let key_file = backup_dir.with_extension(KEY_EXTENSION);
     if key_file.exists() {
         command.arg("--private-key-file").arg(key_file);
     }
     run(command.arg("--data").arg(data));
 }
 
-/// A single node of which only a backup is left when it is killed.
+/// A single-node room whose sample is a backup. Killing the room takes the backup and discards the data
+/// directory.
 pub(super) struct BackedUp {
     room: Local,
     backups: TempDir,
-    /// Those of the last start.
+    /// The settings with which the node was last started.
     settings: String,
     /// The key to which the backup is encrypted, if any.
     key: Option<Key>,
@@ -75,7 +78,7 @@ impl Room for BackedUp {
         self.room.restore_backup(sample, &self.settings);
     }
 
-    fn restore_backup(&mut self, folder: &Path, settings: &str) {
-        self.room.restore_backup(folder, settings);
+    fn restore_backup(&mut self, backup_dir: &Path, settings: &str) {
+        self.room.restore_backup(backup_dir, settings);
     }
 }

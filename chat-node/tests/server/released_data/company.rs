@@ -1,7 +1,8 @@
-//! The identity provider of the people in a sample.
+//! The identity provider of the users in a sample.
 //!
-//! An account belongs to an issuer and a subject, so the issuer must be the same when a sample is made and
-//! whenever it is opened. It is a name without an address, which the nodes reach through a proxy on any port.
+//! An account is tied to an issuer and a subject, so the issuer must be the same whenever a sample is created
+//! or opened. The issuer therefore has a fixed host name that does not resolve. Nodes reach it through an
+//! HTTP proxy, which may use any port.
 
 use std::{
     fs,
@@ -41,19 +42,19 @@ impl Company {
         Self { provider, proxy, directory }
     }
 
-    /// A program that reaches this provider.
+    /// Returns `binary` together with the proxy through which it reaches this provider.
     pub(super) fn program(&self, binary: fn() -> Command) -> Program {
         Program { binary, proxy: self.proxy }
     }
 
-    /// A key of the section `accounts` in a node's configuration.
+    /// Returns the `oidc` entry for the `accounts` section of a node's configuration.
     pub(super) fn setting(&self) -> String {
         let (issuer, ca) = (&self.provider.issuer, self.directory.path().join("ca.crt"));
         format!("oidc: {{issuer: '{issuer}', clientId: chat, caFile: '{}'}}", ca.display())
     }
 
-    /// Signs in to an account whose name is the person's subject. `username` is what the provider calls the
-    /// person at present.
+    /// Signs in to `account` with a token whose subject is the account name. `username` is the user's current
+    /// name at the provider.
     pub(super) fn sign_in(
         &self,
         address: SocketAddr,
@@ -66,15 +67,16 @@ impl Company {
         ResumableClient::registered(client.register(account, capabilities), account)
     }
 
-    /// The reply to somebody else whom the provider calls like this account.
+    /// Tries to sign in with a different subject whose username is `account`, and returns the server's reply.
     pub(super) fn reply_to_namesake(&self, address: SocketAddr, account: &str) -> String {
         sign_in_at(address, &self.provider.token("a namesake", account, 300)).1
     }
 }
 
-/// Answers a `CONNECT`, after which the connection leads to the provider.
+/// Accepts an HTTP `CONNECT` request, and returns the stream for the provider to serve.
 fn tunnel(mut stream: TcpStream) -> Option<TcpStream> {
-    // The client sends no more before it has the answer, so the buffer takes nothing of the handshake.
+    // The client waits for the response before it starts TLS, so the `BufReader` consumes no bytes of the
+    // handshake.
     BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty)?;
     stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").ok()?;
     Some(stream)

@@ -5,13 +5,13 @@
 
 use std::{fs, path::Path};
 
-/// Minimum number of zeros that are left out.
+/// Minimum number of trailing zero bytes for which a file is saved without them.
 const MIN_ZEROS: usize = 1 << 10;
 
-/// Lock file of the process that uses the directory; the next process creates it again.
+/// Name of the data directory's lock file. It is not saved, because the next process recreates it.
 const LOCK: &str = "lock";
 
-/// Saves a data directory.
+/// Copies the data directory `data` to `sample`, without the files' trailing zeros.
 pub(super) fn pack(data: &Path, sample: &Path) {
     fs::create_dir_all(sample).expect("a directory");
     for (name, bytes) in files(data).filter(|(name, _)| name != LOCK) {
@@ -26,7 +26,7 @@ pub(super) fn pack(data: &Path, sample: &Path) {
     }
 }
 
-/// Restores a data directory.
+/// Recreates the data directory `data` from `sample`, including the files' trailing zeros.
 pub(super) fn unpack(sample: &Path, data: &Path) {
     fs::create_dir_all(data).expect("a directory");
     for (name, bytes) in files(sample) {

@@ -1,4 +1,4 @@
-//! The actions of people with accounts in a room whose data becomes a sample, and of those who moderate.
+//! The part of the sample scenario that covers accounts, registered channels and moderation.
 
 use std::{net::SocketAddr, thread, time::Duration};
 
@@ -6,16 +6,18 @@ use super::{company::Company, resumable_client::ResumableClient, scenario::TAGS}
 
 /// Password of all accounts.
 pub(super) const PASSWORD: &str = "correct-horse";
-/// Account that administrators manage. Its password is in the file of this name in `accounts`.
+/// Name of the managed account. Its password is in the file of the same name in the `accounts` directory.
 const MANAGED: &str = "mod";
 
-/// One day of a registered channel. Everybody is on one node: others may hear of a new account a little
-/// later. Returns the members who are still connected.
+/// Runs one day of the scenario for accounts and registered channels. Returns the clients that are still
+/// connected.
+///
+/// All clients use one node, because other nodes may learn of a new account slightly later.
 pub(super) fn day(
     host: &mut ResumableClient,
     node: SocketAddr,
     day: u32,
-    company: &Company,
+    provider: &Company,
 ) -> Vec<ResumableClient> {
     let (club, gone) = (format!("#club-{day}"), format!("#gone-{day}"));
     let [ada, bea, cal, dee, eli] = ["ada", "bea", "cal", "dee", "eli"].map(|name| format!("{name}{day}"));
@@ -24,7 +26,7 @@ pub(super) fn day(
     let mut friend = member(node, &bea);
     founder.run([&*format!("JOIN {club}"), &format!("TOPIC {club} :For members")]);
     founder.ask(&format!("CHANSERV REGISTER {club}"), "you are its founder");
-    // The rank of an account comes with the next JOIN.
+    // An account gets its channel rank at its next JOIN.
     founder.run([&*format!("PART {club}")]);
     founder.ask(&format!("JOIN {club}"), &format!("+q {ada}"));
     founder.ask(&format!("CHANSERV ACCESS {club} ADD {bea} HALFOP"), &format!("{bea} becomes"));
@@ -47,23 +49,23 @@ pub(super) fn day(
     founder.ask(&mark(&bea), "MARKREAD ");
     host.ask(&mark("#lounge"), "MARKREAD ");
 
-    // Her user stays when her last client has left.
+    // With always-on, the user stays in the room after the last client has disconnected.
     friend.ask("NICKSERV SET ALWAYS-ON ON", " NOTICE ");
     friend.ask("NICKSERV PASSWD battery-staple", "password is changed");
     let mut phone = ResumableClient::sign_in(node, &bea, "battery-staple");
     phone.run([&*format!("PRIVMSG {club} :from my phone")]);
     phone.leave("");
     friend.drop_connection();
-    // Her next user continues her conversations.
+    // After signing in again, the founder continues the account's earlier conversations.
     founder.leave("back soon");
     let mut founder = ResumableClient::sign_in(node, &ada, PASSWORD);
     founder.run([&*format!("PRIVMSG {bea} :here I am again")]);
     founder.leave("");
 
     let ida = format!("ida{day}");
-    company.sign_in(node, &ida, &ida, "");
+    provider.sign_in(node, &ida, &ida, "");
 
-    // An operator without an account gets the rank back after a lost connection.
+    // A channel operator without an account gets the rank back after a lost connection.
     let mut operator = ResumableClient::register(node, "gus", TAGS);
     for earlier in 1..day {
         operator.ask(&format!("JOIN #quiet-{earlier}"), "+o gus");
@@ -99,7 +101,7 @@ pub(super) fn day(
     vec![moderator]
 }
 
-/// Somebody who registers an account.
+/// Connects a client and registers an account for `nick`.
 pub(super) fn member(address: SocketAddr, nick: &str) -> ResumableClient {
     let mut client = ResumableClient::register(address, nick, TAGS);
     register_account(&mut client);
@@ -110,7 +112,7 @@ pub(super) fn register_account(client: &mut ResumableClient) {
     client.ask(&format!("REGISTER * * {PASSWORD}"), "REGISTER SUCCESS");
 }
 
-/// Waits until the node has read the accounts of the administrators.
+/// Sends OPER until it succeeds, which it does once the node has read the managed accounts.
 pub(super) fn become_server_operator(client: &mut ResumableClient) {
     fixtures::until("the node accepts OPER", || {
         let is_accepted =
@@ -122,7 +124,8 @@ pub(super) fn become_server_operator(client: &mut ResumableClient) {
     });
 }
 
-/// Checks that members of all days can sign in, and have their ranks and conversations.
+/// Checks that the accounts of both days can sign in, and that the founders still have their rank and channel
+/// history.
 pub(super) fn check(addresses: &[SocketAddr]) {
     for day in 1..=2 {
         let (ada, bea, club) = (format!("ada{day}"), format!("bea{day}"), format!("#club-{day}"));

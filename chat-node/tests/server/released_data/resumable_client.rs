@@ -1,4 +1,4 @@
-//! An IRC client that keeps the data that a resume needs.
+//! An IRC client that tracks the state needed to resume its session.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -12,7 +12,7 @@ pub(super) const RESUMABLE: &str = "message-tags batch echo-message server-time 
 pub(super) struct ResumableClient {
     client: Client,
     session: Session,
-    /// All lines since the registration.
+    /// All lines received since the registration.
     received: Vec<String>,
 }
 
@@ -21,12 +21,12 @@ pub(super) struct ResumableClient {
 pub(super) struct Session {
     pub(super) nick: String,
     token: String,
-    /// Newest position seen in each stream.
+    /// Latest position seen in each stream, keyed by the part of the msgid before the position.
     seen: BTreeMap<String, u64>,
 }
 
 impl Session {
-    /// The lines with which a client resumes the session.
+    /// Returns the IRC commands that resume this session.
     pub(super) fn resume(&self) -> [String; 4] {
         let seen: Vec<_> =
             self.seen.iter().map(|(stream, position)| format!("{stream}-{position}")).collect();
@@ -54,7 +54,7 @@ impl ResumableClient {
         Self::registered(Client::connect(address).register(nick, capabilities), nick)
     }
 
-    /// Connects and signs in to the account with the name of the nick.
+    /// Connects and signs in to the account named `nick`.
     pub(super) fn sign_in(address: SocketAddr, nick: &str, password: &str) -> Self {
         Self::sign_in_with(address, nick, password, "")
     }
@@ -107,18 +107,18 @@ impl ResumableClient {
         }
     }
 
-    /// Sends a command, and reads until a line contains this text.
-    pub(super) fn ask(&mut self, command: &str, answer: &str) {
-        self.ask_any(command, &[answer]);
+    /// Sends `command`, and reads until a line contains `expected`.
+    pub(super) fn ask(&mut self, command: &str, expected: &str) {
+        self.ask_any(command, &[expected]);
     }
 
-    /// Sends a command, and reads until a line contains any of these texts; returns the line.
-    pub(super) fn ask_any(&mut self, command: &str, answers: &[&str]) -> String {
+    /// Sends `command`, reads until a line contains any of the `expected` texts, and returns that line.
+    pub(super) fn ask_any(&mut self, command: &str, expected: &[&str]) -> String {
         self.client.send(command);
-        self.wait_any(answers)
+        self.wait_any(expected)
     }
 
-    /// The texts of the messages in a conversation, oldest first.
+    /// Returns the texts of the latest 100 messages in the conversation with `target`, oldest first.
     pub(super) fn history(&mut self, target: &str) -> Vec<String> {
         self.request(&format!("CHATHISTORY LATEST {target} * 100"))
             .iter()
@@ -134,19 +134,19 @@ impl ResumableClient {
         self.received[before..].to_vec()
     }
 
-    /// Waits for a line with this text, unless one has come already; returns the newest one.
+    /// Returns the latest received line that contains `part`. Waits for such a line if none has arrived yet.
     pub(super) fn has_received(&mut self, part: &str) -> String {
         let found = self.received.iter().rfind(|line| line.contains(part)).cloned();
         found.unwrap_or_else(|| self.wait(part))
     }
 
-    /// Reads until the server has answered everything that was sent.
+    /// Sends a PING and reads until its PONG, so that the server has replied to all earlier commands.
     pub(super) fn settle(&mut self) {
         self.client.send("PING settled");
         self.wait("PONG");
     }
 
-    /// Reads until a line contains this text; returns the line.
+    /// Reads until a line contains `part`, and returns that line.
     pub(super) fn wait(&mut self, part: &str) -> String {
         self.wait_any(&[part])
     }

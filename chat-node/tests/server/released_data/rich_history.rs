@@ -15,7 +15,7 @@ const DAYS: [u32; 2] = [1, 2];
 const CAPABILITIES: &str = "message-tags batch server-time echo-message draft/chathistory draft/event-playback \
                             draft/multiline draft/message-redaction draft/read-marker soju.im/search";
 
-/// The account that writes in [`CHANNEL`], and that all the direct conversations are with.
+/// The account that writes in [`CHANNEL`] and takes part in every direct conversation.
 const HELP_DESK: &str = "desk";
 /// An account that reacts to the help desk's messages.
 const COLLEAGUE: &str = "kim";
@@ -44,7 +44,8 @@ pub(super) fn write_day(node: SocketAddr, day: u32) {
         alerts.chunks(50).map(|lines| lines.join("\r\n")).collect::<Vec<_>>().iter().map(String::as_str),
     );
     if day == 2 {
-        // This message is in a segment by now, which keeps its text until the next compaction.
+        // By the second day, this message is in a history segment, which keeps its text until the next
+        // compaction.
         let found = search(&mut desk, "text=outdated");
         desk.run([&*format!("REDACT {CHANNEL} {}", msgid(&found[0]))]);
     }
@@ -106,8 +107,9 @@ fn read_marker(day: u32) -> String {
     format!("timestamp=2026-02-0{day}T00:00:00.000Z")
 }
 
-/// The help desk sends a multiline message, and a message that it deletes again. The colleague adds two reactions, and
-/// takes one back.
+/// Sends a multiline message, a redacted message and reactions to `target`.
+///
+/// The help desk sends the messages. The colleague adds two reactions and removes one of them.
 fn write_rich_messages(desk: &mut ResumableClient, colleague: &mut ResumableClient, target: &str, day: u32) {
     let lines = MULTILINE_TEXT.map(|line| format!("@batch=trace PRIVMSG {target} :{line}")).join("\r\n");
     desk.run([&*format!("BATCH +trace draft/multiline {target}\r\n{lines}\r\nBATCH -trace")]);
@@ -142,7 +144,7 @@ fn check_rich_messages(history: &[String]) {
     }
 }
 
-/// A customer connects, exchanges two messages with the help desk, and leaves.
+/// Connects a customer, who exchanges two direct messages with the help desk and then quits.
 fn answer_ticket(node: SocketAddr, desk: &mut ResumableClient, day: u32, number: u32) {
     let nick = customer(day, number);
     let has_account = number.is_multiple_of(10);
@@ -165,7 +167,8 @@ fn check_conversations(desk: &mut ResumableClient) {
     for day in DAYS {
         for nick in (0..CONVERSATIONS_PER_DAY).map(|number| customer(day, number)) {
             assert!(targets.contains(&*nick), "{nick} is not among {targets:?}");
-            // Time stands still in a sample from JetStream, so messages in different shards have no order.
+            // All messages in a JetStream sample have the same time, so messages in different shards have no
+            // defined order.
             let mut texts = desk.history(&nick);
             texts.sort();
             assert_eq!(texts, [format!("answer to {nick}."), format!("question of {nick}.")]);

@@ -25,14 +25,14 @@ pub(super) const SHARDS: u16 = 2;
 const NODES: usize = 3;
 /// Number of voters of each shard.
 const VOTERS: usize = 3;
-/// Number of nodes of a room with split history. One node lacks each shard's history.
+/// Number of nodes of a room with split history. For each shard, one node does not store the history.
 const SPLIT_HISTORY_NODES: usize = VOTERS + 1;
 
-/// The program under test, or the released program that makes a sample.
+/// A `chat-node` binary: either the binary under test, or the released binary that creates a sample.
 #[derive(Clone, Copy)]
 pub(super) struct Program {
     pub(super) binary: fn() -> Command,
-    /// The proxy through which it reaches the identity provider.
+    /// Address of the HTTP proxy through which the node reaches the identity provider.
     pub(super) proxy: SocketAddr,
 }
 
@@ -47,6 +47,7 @@ impl Program {
     }
 }
 
+/// A room whose data can be saved as a sample and restored from one.
 pub(super) trait Room {
     /// Starts the nodes with the existing data; returns their IRC addresses.
     fn start(&mut self, settings: &str) -> Vec<SocketAddr>;
@@ -63,8 +64,8 @@ pub(super) trait Room {
     /// Replaces the data with a sample. No node may run.
     fn restore(&mut self, sample: &Path);
 
-    /// Lets a new room begin with the backup in a folder.
-    fn restore_backup(&mut self, folder: &Path, settings: &str);
+    /// Initializes an empty room from the backup in `backup_dir`.
+    fn restore_backup(&mut self, backup_dir: &Path, settings: &str);
 }
 
 pub(super) fn stop(nodes: &mut Vec<Node>) {
@@ -119,12 +120,13 @@ impl Room for Local {
         files::unpack(sample, &self.data());
     }
 
-    fn restore_backup(&mut self, folder: &Path, settings: &str) {
-        backups::restore(self.program, folder, &self.data(), &Self::config(settings));
+    fn restore_backup(&mut self, backup_dir: &Path, settings: &str) {
+        backups::restore(self.program, backup_dir, &self.data(), &Self::config(settings));
     }
 }
 
-/// Nodes with a replicated log. The room is bootstrapped with the data of a single node.
+/// A room whose log is replicated with Raft. It starts as a single node with a local log, and is bootstrapped
+/// from that node's data.
 pub(super) struct Raft {
     lone: Local,
     room: room::Room,
@@ -132,7 +134,7 @@ pub(super) struct Raft {
     splits_history: bool,
 }
 
-/// Action of the next start of the room.
+/// The way in which the room is started next.
 #[derive(Clone, Copy)]
 enum Start {
     /// Starts a single node with a local log.
@@ -158,9 +160,11 @@ impl Raft {
         Self { lone, room, next: Start::SingleNode, splits_history: false }
     }
 
-    /// Uses fixed peer addresses, for a sample. The data contains them, and nodes that open the
-    /// sample try them first. [`harness`] never reserves these addresses, so the nodes must find
-    /// each other under new ones, as pods do that come back with other addresses.
+    /// Assigns fixed peer addresses, for creating a sample.
+    ///
+    /// The addresses are stored in the sample, and nodes that open it try them first. [`harness`] never
+    /// reserves these addresses. The nodes must therefore find each other at new addresses, like pods that
+    /// restart with new IPs.
     pub(super) fn at_fixed_addresses(mut self) -> Self {
         for (n, spec) in (1..).zip(&mut self.room.node_specs) {
             spec.peer = SocketAddr::from(([127, 0, 7, n], 7000));
@@ -196,7 +200,8 @@ impl Raft {
         (log.shards, log.domains) =
             (SHARDS, FailureDomains { host: format!("host-{n}"), zone: format!("zone-{n}") });
         log.split_history = self.splits_history;
-        // The certificates may have expired by the clock under which a sample is made.
+        // Disable TLS, because the certificates may have expired by the far-future clock under which a sample
+        // is created.
         peer.tls = None;
         config
     }
@@ -204,16 +209,16 @@ impl Raft {
 
 impl Room for Raft {
     fn start(&mut self, settings: &str) -> Vec<SocketAddr> {
-        let this = self.next;
+        let mode = self.next;
         self.next = Start::Restart;
-        if matches!(this, Start::SingleNode) {
+        if matches!(mode, Start::SingleNode) {
             self.next = Start::Bootstrap;
             return self.lone.start(settings);
         }
         let numbers = self.node_numbers();
         let start = |n| Starting::with_config(self.lone.program.command(), &self.config(n, settings));
         let starting: Vec<_> = numbers.map(start).collect();
-        if matches!(this, Start::Bootstrap) {
+        if matches!(mode, Start::Bootstrap) {
             self.room.bootstrap(0);
         }
         self.lone.nodes = if self.splits_history {
@@ -248,9 +253,9 @@ impl Room for Raft {
         self.next = Start::Restart;
     }
 
-    fn restore_backup(&mut self, folder: &Path, settings: &str) {
+    fn restore_backup(&mut self, backup_dir: &Path, settings: &str) {
         let config = serde_yaml::to_string(&self.config(0, settings)).expect("plain data");
-        backups::restore(self.lone.program, folder, self.data(0), &config);
+        backups::restore(self.lone.program, backup_dir, self.data(0), &config);
         self.next = Start::Bootstrap;
     }
 }

@@ -9,14 +9,14 @@ use super::{
     resumable_client::{RESUMABLE, ResumableClient, Session},
 };
 
-/// The abilities of the clients of a release. Each value includes those before it.
+/// The set of features that a release supports. Each variant includes all earlier variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Features {
-    /// 0.1.0
+    /// Version 0.1.0, the first release.
     First,
     /// 0.2.0: accounts, registered channels, server operators, rooms in PostgreSQL and JetStream.
     Accounts,
-    /// 0.3.0: devices that stay signed in, messages that wait, backups.
+    /// 0.3.0: devices that stay signed in, offline messages, backups.
     Devices,
     /// 0.4.0: history in segments, rich messages, search, split history, encrypted backups.
     Segments,
@@ -33,10 +33,12 @@ impl Features {
     }
 }
 
-/// Settings of a release's sample. The resume window has its maximum, so that no session expires
-/// while the sample is read. The managed accounts are in a directory of this package.
-pub(super) fn settings(features: Features, company: &Company) -> String {
-    let oidc = company.setting();
+/// Returns the node settings for a sample of a release with these `features`.
+///
+/// The resume window is set to its maximum, so that no session expires while the sample is read. The managed
+/// accounts are in a directory of this package.
+pub(super) fn settings(features: Features, provider: &Company) -> String {
+    let oidc = provider.setting();
     let (channel, accounts) = if features >= Features::Accounts {
         (
             ", {name: '#staff', operators: [mod], modes: m, key: sesame, flood: '50:60'}",
@@ -60,16 +62,17 @@ chat:
     )
 }
 
-/// Settings of the first part, in which sessions expire soon.
+/// Settings for [`first_hour`], with a short resume window so that sessions expire quickly.
 pub(super) const FIRST_SETTINGS: &str = "network: lounge\nserverName: chat.example.org\nresumeWindow: 1s\n";
 
-/// After this time without commands, the nodes have finished their background jobs.
+/// Idle time after which the nodes have finished their background jobs.
 const BACKGROUND_JOBS: Duration = Duration::from_secs(3);
 
 /// Capabilities of the guests, who cannot resume.
 pub(super) const TAGS: &str = "message-tags echo-message setname";
 
-/// A session expires, since its client does not resume it. Returns a client that is still connected.
+/// Runs the first part of the scenario, in which a detached session expires. Returns a client that is still
+/// connected.
 pub(super) fn first_hour(addresses: &[SocketAddr]) -> ResumableClient {
     let mut hal = ResumableClient::register(addresses[0], "hal", "");
     hal.run(["JOIN #lounge", "PRIVMSG #lounge :from the first hour"]);
@@ -81,18 +84,20 @@ pub(super) fn first_hour(addresses: &[SocketAddr]) -> ResumableClient {
     ResumableClient::register(addresses[addresses.len() - 1], "ivy", RESUMABLE)
 }
 
-/// Ann's day. Ann and then Bob lose their connections, and both miss later messages. Returns their
-/// sessions. There is a company if the release has accounts.
-pub(super) fn first_day(addresses: &[SocketAddr], company: Option<&Company>) -> [Session; 2] {
+/// Runs the first day of the scenario, with Ann as the host. Returns the sessions of Ann and Bob.
+///
+/// Ann and then Bob lose their connections, and both miss later messages. `provider` is `Some` if the release
+/// supports accounts.
+pub(super) fn first_day(addresses: &[SocketAddr], provider: Option<&Company>) -> [Session; 2] {
     let (first, last) = (addresses[0], addresses[addresses.len() - 1]);
     let mut bob = ResumableClient::register(last, "bob", RESUMABLE);
     let mut ann = ResumableClient::register(first, "ann", RESUMABLE);
     bob.run(["JOIN #lounge"]);
-    if company.is_some() {
+    if provider.is_some() {
         members::register_account(&mut ann);
         members::become_server_operator(&mut bob);
     }
-    let guests = day(&mut ann, addresses, 1, company);
+    let guests = day(&mut ann, addresses, 1, provider);
     for channel in ["#work-1", "#Café-1"] {
         ann.run([&*format!("INVITE bob {channel}")]);
         bob.wait(" INVITE ");
@@ -111,14 +116,15 @@ pub(super) fn first_day(addresses: &[SocketAddr], company: Option<&Company>) -> 
     [ann, bob.drop_connection()]
 }
 
-/// Bob's day. Returns his session, and all clients that are still connected.
+/// Runs the second day of the scenario, with Bob as the host. Returns Bob's session and all clients that are
+/// still connected.
 pub(super) fn second_day(
     addresses: &[SocketAddr],
     bob: Session,
-    company: Option<&Company>,
+    provider: Option<&Company>,
 ) -> (Session, Vec<ResumableClient>) {
     let mut bob = ResumableClient::resume(addresses[0], bob);
-    let mut everybody = day(&mut bob, addresses, 2, company);
+    let mut everybody = day(&mut bob, addresses, 2, provider);
     talk_without_ann(&mut bob, "the next day");
     thread::sleep(BACKGROUND_JOBS);
     bob.settle();
@@ -143,12 +149,13 @@ fn talk_without_ann(bob: &mut ResumableClient, when: &str) {
     bob.run(commands.iter().map(String::as_str));
 }
 
-/// One day of a host and its guests. Returns the guests that are still connected.
+/// Runs the commands that both days share, in which `host` creates channels and guests join them. Returns the
+/// guests that are still connected.
 fn day(
     host: &mut ResumableClient,
     addresses: &[SocketAddr],
     day: u32,
-    company: Option<&Company>,
+    provider: Option<&Company>,
 ) -> Vec<ResumableClient> {
     let last = addresses[addresses.len() - 1];
     let (work, cafe) = (format!("#work-{day}"), format!("#Café-{day}"));
@@ -211,11 +218,11 @@ fn day(
     say(&mut dan, &[format!("PRIVMSG {own} :I have to go"), format!("PART {work} :so long")]);
     say(&mut fay, &["AWAY :back soon".to_owned(), "AWAY".to_owned(), format!("PRIVMSG {own} :later")]);
     dan.leave("that was it");
-    // Her client cannot resume, so her session ends.
+    // Eve's client cannot resume, so her session is closed.
     eve.drop_connection();
     let mut connected = vec![cyd, fay];
-    if let Some(company) = company {
-        connected.extend(members::day(host, last, day, company));
+    if let Some(provider) = provider {
+        connected.extend(members::day(host, last, day, provider));
     }
     host.settle();
     connected

@@ -15,8 +15,8 @@ use chat_state::{
     ids::{Index, Position, ShardId},
 };
 
-/// Applies the log in a data directory from its first entry on, and compares the state with each
-/// snapshot there. Returns the number of snapshots.
+/// Replays the log in the data directory `data` from its first entry, and compares the state with each
+/// snapshot in that directory. Returns the number of snapshots.
 pub(super) fn compare(data: &Path) -> usize {
     let mut snapshots: BTreeMap<_, _> = fs::read_dir(data)
         .expect("a data directory")
@@ -57,8 +57,10 @@ pub(super) fn compare(data: &Path) -> usize {
     count
 }
 
-/// Compares the newest chunk of a shard's history, which has the messages since the previous
-/// snapshot. Segments are not compared: each node writes its own, so their bytes need not be the same.
+/// Compares the latest history chunk of a snapshot with the replayed shard. That chunk holds the messages
+/// since the previous snapshot.
+///
+/// Segments are not compared, because each node writes its own and their bytes may differ.
 fn compare_history(log: &LocalLog, snapshot: &Snapshot, machine: &ChannelShard) {
     if snapshot.chunks.first().is_some_and(ChunkRef::is_catalog) {
         return;
@@ -66,16 +68,16 @@ fn compare_history(log: &LocalLog, snapshot: &Snapshot, machine: &ChannelShard) 
     let shard = snapshot.meta.shard;
     for chunk in snapshot.chunks.iter().filter(|chunk| chunk.last == snapshot.meta.position) {
         let released = log.snapshots().read_chunk(shard, chunk).expect("a chunk");
-        let today = machine.snapshot().encode_early_history(Position(chunk.first.0 - 1), usize::MAX);
-        // A release wrote a chunk without messages, too.
-        let Some((_, today)) = today.into_iter().next() else { continue };
-        assert_same(&format!("the history of shard {shard}"), &released, &today);
+        let current = machine.snapshot().encode_early_history(Position(chunk.first.0 - 1), usize::MAX);
+        // Earlier releases also wrote chunks without messages.
+        let Some((_, current)) = current.into_iter().next() else { continue };
+        assert_same(&format!("the history of shard {shard}"), &released, &current);
     }
 }
 
-fn assert_same(what: &str, released: &[u8], today: &[u8]) {
-    let differs = released.iter().zip(today).position(|(released, today)| released != today);
-    let lengths = (released.len(), today.len());
+fn assert_same(what: &str, released: &[u8], current: &[u8]) {
+    let differs = released.iter().zip(current).position(|(released, current)| released != current);
+    let lengths = (released.len(), current.len());
     assert!(
         differs.is_none() && lengths.0 == lengths.1,
         "{what} differs from that of the release: first different byte {differs:?}, lengths {lengths:?}"

@@ -42,12 +42,13 @@ use crate::{
 /// A node writes a snapshot of a shard after this many bytes of entries.
 const SNAPSHOT_BYTES: usize = 16 << 20;
 
-/// A store whose contents can be a sample.
+/// A store whose contents can be saved as a sample and loaded from one.
 pub(super) trait Sampled: Store {
-    /// Size from which the store keeps a state in another format; 0 if it has only one.
+    /// State size in bytes from which the store uses a different snapshot format, or 0 if the store has only
+    /// one format.
     const LARGE_STATE_BYTES: usize = 0;
 
-    /// A number for each channel shard, which rises with every snapshot of it.
+    /// Returns a counter for each channel shard that increases with every snapshot of the shard.
     fn snapshots(&self) -> [u64; SHARDS as usize];
 
     /// Saves the contents of the running server.
@@ -57,7 +58,7 @@ pub(super) trait Sampled: Store {
     fn load(&mut self, sample: &Path);
 }
 
-/// Two nodes whose log is in a store.
+/// A room of two nodes whose log is in a shared store.
 pub(super) struct Shared<S> {
     program: Program,
     temp_dir: TempDir,
@@ -85,8 +86,10 @@ impl<S: Sampled> Shared<S> {
         Node::spawn(self.program.command(), &self.temp_dir.path().join(name), &self.config(settings))
     }
 
-    /// Adds entries to each channel shard until a snapshot is written. They repeat a message that
-    /// is stored already, and so do not change the state. Only the first shard's state becomes large.
+    /// Appends entries to each channel shard until the node writes a snapshot.
+    ///
+    /// The entries repeat a message that is already stored, so they do not change the state. Only the first
+    /// shard's state is made large.
     fn grow(&self) {
         let mut bot = ResumableClient::register(self.nodes[0].irc, "bot", RESUMABLE);
         let padding = "x".repeat(4000);
@@ -95,7 +98,7 @@ impl<S: Sampled> Shared<S> {
             let channel = (0..).map(|n| format!("#{n}")).find(is_there).expect("names go to every shard");
             bot.run([&*format!("JOIN {channel}")]);
             if shard == 1 {
-                // The events that are kept for resumes are part of the state.
+                // The replay buffer is part of the state, so these events make the state large.
                 let event = format!("@+x={padding} TAGMSG {channel}");
                 let fifty = vec![&*event; 50].join("\r\n");
                 for _ in 0..S::LARGE_STATE_BYTES.div_ceil(50 * padding.len()) {
@@ -132,9 +135,11 @@ impl<S: Sampled> Room for Shared<S> {
         self.nodes.iter().map(|node| node.irc).collect()
     }
 
-    /// The leader writes a snapshot after enough entries, and removes the entries that the previous
-    /// one covered. Both nodes count entries, so after the first node is killed, the second writes
-    /// the next snapshot at once.
+    /// Forces two snapshots of each channel shard, stops the nodes, and restarts the store.
+    ///
+    /// The leader writes a snapshot after enough entries, and removes the entries that the previous snapshot
+    /// covered. Both nodes count entries, so the second node writes the next snapshot as soon as the first
+    /// node is killed.
     fn stop(&mut self) {
         self.grow();
         let before = self.server.snapshots();
@@ -161,20 +166,25 @@ impl<S: Sampled> Room for Shared<S> {
         self.server.load(sample);
     }
 
-    fn restore_backup(&mut self, folder: &Path, settings: &str) {
-        backups::restore(self.program, folder, &self.temp_dir.path().join("restore"), &self.config(settings));
+    fn restore_backup(&mut self, backup_dir: &Path, settings: &str) {
+        backups::restore(
+            self.program,
+            backup_dir,
+            &self.temp_dir.path().join("restore"),
+            &self.config(settings),
+        );
     }
 }
 
 impl Sampled for Valkey {
-    /// Such a snapshot is in pieces.
+    /// Valkey stores a snapshot of this size in several pieces.
     const LARGE_STATE_BYTES: usize = 4 << 20;
 
     fn snapshots(&self) -> [u64; SHARDS as usize] {
         [1, 2].map(|shard| self.execute("HGET", &[&format!("chatroom:{{lounge/{shard}}}:head"), "snapshot"]))
     }
 
-    /// As the commands that recreate the keys, compressed: the large state is nearly all padding.
+    /// Saves the append-only file, compressed with gzip because the large state is mostly padding.
     fn save(&self, sample: &Path) {
         self.set("aof-use-rdb-preamble", "no");
         let _: String = self.execute("BGREWRITEAOF", &[]);
@@ -218,13 +228,13 @@ impl Sampled for Postgres {
         numbers.try_into().expect("a row for each shard")
     }
 
-    /// As the statements that recreate the tables.
+    /// Saves an SQL dump of the room's schema.
     fn save(&self, sample: &Path) {
-        // The server's user may write only there.
+        // The server's user can write only to the server's directory.
         let file = self.directory().join("dump.sql");
         self.dump(SCHEMA, &file);
         let dump = fs::read_to_string(file).expect("text");
-        // Commands of psql that only its newest versions know.
+        // Drop the meta-commands that only recent versions of psql support.
         let is_statement = |line: &&str| !line.starts_with("\\restrict") && !line.starts_with("\\unrestrict");
         let statements: String = dump.split_inclusive('\n').filter(is_statement).collect();
         fs::write(sample.join("room.sql"), statements).expect("written");
@@ -243,7 +253,7 @@ impl Sampled for JetStream {
         [1, 2].map(|shard| self.last_sequence(&format!("chatroom.lounge.store.log.{shard}")))
     }
 
-    /// As messages, which are published again.
+    /// Saves the stream's messages, which `load` publishes again.
     fn save(&self, sample: &Path) {
         fs::write(sample.join("messages.txt"), self.dump()).expect("written");
     }
@@ -253,8 +263,10 @@ impl Sampled for JetStream {
     }
 }
 
-/// Creates a room in JetStream whose time begins with this one, after 1970. The servers stamp messages,
-/// and their clock cannot be set, but time in a log never goes back.
+/// Creates a room in JetStream whose log starts at `time` after the Unix epoch.
+///
+/// The server timestamps messages, and its clock cannot be set. However, time in a log never goes backwards,
+/// so the room keeps the time of its first snapshots.
 pub(super) fn jetstream_room_since(time: Duration, program: Program) -> Shared<JetStream> {
     let server = JetStream::start();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
@@ -263,7 +275,7 @@ pub(super) fn jetstream_room_since(time: Duration, program: Program) -> Shared<J
     Shared::on(server, program)
 }
 
-/// Writes an entry without proposals to each shard of a new room, and a snapshot with the time.
+/// Writes an empty entry and a snapshot with the time `time_ms` to each shard of a new room.
 async fn begin(server: &JetStream, time_ms: u64) {
     let Opened { store, .. } = JetStreamStore::open(server.options(SHARDS)).await.expect("a new room");
     // An append waits for the reader.

@@ -1,7 +1,9 @@
-//! People who come and go in a room whose data becomes a sample, and what they find when they return.
+//! The part of the sample scenario in which users connect repeatedly, and the checks of what they find later.
+//! A *visit* is one session of a user.
 //!
-//! The first day ends in snapshots, the second in the log behind them. The checks name what must be there and
-//! what must not, instead of comparing with recorded answers: a later version may show more of a conversation.
+//! The first day's data is in snapshots, and the second day's is in the log after them. The checks list what
+//! must and must not be present. They do not compare with recorded replies, because a later version may show
+//! more of a conversation.
 
 use std::{fmt::Write, net::SocketAddr};
 
@@ -17,20 +19,21 @@ use crate::client::Client;
 const DAYS: [u32; 2] = [1, 2];
 const VISITS: [u32; 2] = [1, 2];
 
-/// Capabilities of a client that asks for history itself.
+/// Capabilities of a client that requests history itself.
 const READER: &str = "message-tags batch server-time draft/chathistory";
-/// The same, and it stays signed in.
+/// Capabilities of a client that requests history itself and stays signed in with a device token.
 const DEVICE: &str = "message-tags batch server-time draft/chathistory chatroom.dev/sign-in";
 const NEW_PASSWORD: &str = "battery-staple";
 
-/// One day. Una and Vic have accounts, and are there on both. Returns a line `DEVICE TOKEN` for each device
-/// that has signed in.
-pub(super) fn day(node: SocketAddr, day: u32, company: &Company) -> String {
+/// Runs one day of the scenario. Returns a line `DEVICE TOKEN` for each device that has signed in.
+///
+/// The accounts `una` and `vic` are active on both days.
+pub(super) fn day(node: SocketAddr, day: u32, provider: &Company) -> String {
     if day == 1 {
         found_channels(node);
     }
     for visit in VISITS {
-        talk(node, company, &when(day, visit));
+        talk(node, provider, &when(day, visit));
     }
     renamed_guest(node, day);
     name_changes_hands(node, day);
@@ -41,17 +44,17 @@ pub(super) fn day(node: SocketAddr, day: u32, company: &Company) -> String {
     };
     use_devices(node, day, &mut keep);
     keep("erased", erase(node, day));
-    let mut ike = company.sign_in(node, "ike", "ike", DEVICE);
+    let mut ike = provider.sign_in(node, "ike", "ike", DEVICE);
     keep("office", token(&mut ike));
     ike.leave("");
     tokens
 }
 
-/// Checks what the people of all days find. `tokens` has what [`day`] returned.
-pub(super) fn check(node: SocketAddr, company: &Company, tokens: &str) {
+/// Checks the data that [`run_day`] created on both days. `tokens` is the concatenated output of those calls.
+pub(super) fn check(node: SocketAddr, provider: &Company, tokens: &str) {
     check_accounts_talk(node);
     check_guests_talk(node);
-    check_identity(node, company);
+    check_identity(node, provider);
     for day in DAYS {
         check_new_owner(node, day);
         check_waiting_messages(node, day);
@@ -64,7 +67,7 @@ fn when(day: u32, visit: u32) -> String {
     format!("day {day}, visit {visit}")
 }
 
-/// The messages that these people exchanged on every visit.
+/// Returns the texts of the messages that `speakers` sent, for all visits of both days.
 fn on_every_visit(speakers: &[&str]) -> Vec<String> {
     let visits = DAYS.into_iter().flat_map(|day| VISITS.map(|visit| when(day, visit)));
     visits.flat_map(|when| speakers.iter().map(move |speaker| format!("{speaker}, {when}"))).collect()
@@ -84,14 +87,18 @@ fn token(client: &mut ResumableClient) -> String {
     client.has_received(" SIGNIN TOKEN ").rsplit(' ').next().expect("a token").to_owned()
 }
 
-/// The order is left out: time stands still in a sample from JetStream, and only time orders different visits.
+/// Asserts that `history` contains all `expected` messages, in any order.
+///
+/// Only the time orders messages from different visits, and all messages in a JetStream sample have the same
+/// time.
 #[track_caller]
 fn assert_has(history: &[String], expected: &[String]) {
     let missing: Vec<_> = expected.iter().filter(|text| !history.contains(text)).collect();
     assert!(missing.is_empty(), "the history lacks {missing:?}; it has {history:?}");
 }
 
-/// A public channel, and a private one that lets accounts in.
+/// Creates the accounts `una` and `vic`, and registers a public channel and an invite-only channel that
+/// admits both.
 fn found_channels(node: SocketAddr) {
     member(node, "vic").leave("");
     let mut una = member(node, "una");
@@ -104,13 +111,14 @@ fn found_channels(node: SocketAddr) {
     una.leave("");
 }
 
-/// One visit, on which Una talks with an account, with a guest, and with an account of the identity provider.
-fn talk(node: SocketAddr, company: &Company, when: &str) {
+/// Runs one visit, in which Una exchanges direct messages with an account, a guest, and a user of the
+/// identity provider.
+fn talk(node: SocketAddr, provider: &Company, when: &str) {
     let (mut una, mut vic) = (returning(node, "una"), returning(node, "vic"));
     vic.ask("JOIN #inner", " 366 ");
     say(&mut vic, "#inner", when);
     let gwen = ResumableClient::register(node, "gwen", READER);
-    for mut other in [vic, gwen, company.sign_in(node, "ike", "ike", READER)] {
+    for mut other in [vic, gwen, provider.sign_in(node, "ike", "ike", READER)] {
         let nick = other.session().nick.clone();
         say(&mut other, "una", when);
         una.has_received(&format!(":{nick}, {when}"));
@@ -143,8 +151,10 @@ fn renamed_guest(node: SocketAddr, day: u32) {
     una.leave("");
 }
 
-/// The sample has every visit of the guest. Version 0.3.0 shows only one of them, and a renamed guest only under
-/// the nick of the last message.
+/// Checks Una's conversations with guests.
+///
+/// The sample contains every visit of the guest, but version 0.3.0 shows only one. That version also shows a
+/// renamed guest only under the nick of the last message.
 fn check_guests_talk(node: SocketAddr) {
     let mut una = returning(node, "una");
     let history = una.history("gwen");
@@ -160,15 +170,15 @@ fn check_guests_talk(node: SocketAddr) {
     stranger.leave("");
 }
 
-fn check_identity(node: SocketAddr, company: &Company) {
-    let reply = company.reply_to_namesake(node, "ike");
+fn check_identity(node: SocketAddr, provider: &Company) {
+    let reply = provider.reply_to_namesake(node, "ike");
     assert!(reply.contains(" 904 "), "somebody else gets the account ike: {reply}");
-    let mut ike = company.sign_in(node, "ike", "renamed", READER);
+    let mut ike = provider.sign_in(node, "ike", "renamed", READER);
     assert_has(&ike.history("una"), &on_every_visit(&["ike", "una"]));
     ike.leave("");
 }
 
-/// An account is dropped without its messages, and somebody else registers its name.
+/// Deletes an account but not its messages, and then registers the same name for another user.
 fn name_changes_hands(node: SocketAddr, day: u32) {
     let (mut una, rex) = (returning(node, "una"), format!("rex{day}"));
     let mut first = member(node, &rex);
@@ -190,8 +200,9 @@ fn check_new_owner(node: SocketAddr, day: u32) {
     rex.leave("");
 }
 
-/// Messages for an owner who never returns: from an account, and from a guest on each visit of this day and
-/// of later ones.
+/// Creates an account that stays offline, and sends it offline messages from an account and from a guest.
+///
+/// The guest also writes to the offline accounts of earlier days, once per visit.
 fn leave_messages(node: SocketAddr, day: u32) {
     member(node, &format!("wes{day}")).leave("");
     for visit in VISITS {
@@ -204,7 +215,8 @@ fn leave_messages(node: SocketAddr, day: u32) {
     vic.leave("");
 }
 
-/// A client that cannot ask for history is sent what has waited.
+/// Checks that a client without the `draft/chathistory` capability receives its offline messages when it
+/// signs in.
 fn check_waiting_messages(node: SocketAddr, owner: u32) {
     let mut wes = ResumableClient::sign_in(node, &format!("wes{owner}"), PASSWORD);
     wes.has_received(":vic, call me");
@@ -215,7 +227,9 @@ fn check_waiting_messages(node: SocketAddr, owner: u32) {
     wes.leave("");
 }
 
-/// Two devices stay signed in. One has signed out, and one knew only the earlier password.
+/// Creates four device tokens, and passes each device's name and token to `keep`.
+///
+/// Two tokens stay valid. One is revoked by SIGNOUT, and one by a password change.
 fn use_devices(node: SocketAddr, day: u32, keep: &mut impl FnMut(&str, String)) {
     let pia = format!("pia{day}");
     let mut laptop = ResumableClient::register(node, &pia, DEVICE);
@@ -249,7 +263,7 @@ fn check_devices(node: SocketAddr, day: u32, tokens: &str) {
     }
 }
 
-/// The account to which a SASL message signs in.
+/// Authenticates with a SASL `message`. Returns the account name, or `None` if authentication fails.
 fn authenticate(node: SocketAddr, mechanism: &str, message: &str) -> Option<String> {
     let mut client = Client::connect(node);
     client.send(&format!("CAP REQ :sasl chatroom.dev/sign-in\r\nAUTHENTICATE {mechanism}"));
@@ -259,7 +273,8 @@ fn authenticate(node: SocketAddr, mechanism: &str, message: &str) -> Option<Stri
     reply.split_once("logged in as ").map(|(_, account)| account.to_owned())
 }
 
-/// An account writes on several visits, and is dropped with its messages. Returns the token of its device.
+/// Creates an account that sends messages on several visits, and then deletes it with its messages. Returns
+/// the account's device token.
 fn erase(node: SocketAddr, day: u32) -> String {
     let (mut una, name) = (returning(node, "una"), format!("zed{day}"));
     una.run(["JOIN #square"]);

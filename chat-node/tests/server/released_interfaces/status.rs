@@ -19,12 +19,12 @@ use crate::{
     pki::{Authority, Mount},
 };
 
-/// Checks that the answer has every key of the sample, and that the operator of every release can
-/// read it.
-pub(super) fn check(sample: &str, answer: &Value) {
-    let text = serde_json::to_string_pretty(answer).expect("plain data") + "\n";
+/// Checks that a node's status has every key of the released `sample`, and that the operator of every release
+/// can parse it.
+pub(super) fn check(sample: &str, status: &Value) {
+    let text = serde_json::to_string_pretty(status).expect("plain data") + "\n";
     released::check(&format!("status/{sample}.json"), &text, |released, _| {
-        data::missing_keys(&serde_json::from_str(released).expect("a sample of a status"), answer)
+        data::missing_keys(&serde_json::from_str(released).expect("a sample of a status"), status)
     });
     for programs in PROGRAMS {
         let version = programs.version;
@@ -33,7 +33,8 @@ pub(super) fn check(sample: &str, answer: &Value) {
     }
 }
 
-/// The status code of a response. The body is not read, since some responses never end.
+/// Sends a request to the admin port, and returns the HTTP status code. The body is not read, because some
+/// responses are endless streams.
 pub(super) fn code(address: SocketAddr, method: &str, path: &str, body: &str) -> u16 {
     admin(address).send(method.parse().expect("a method"), path, body).expect("an answer").status().as_u16()
 }

@@ -1,5 +1,5 @@
-//! Addresses in place of the hosts that transcripts name: `alice.example` is not an address, but that of
-//! alice has as many characters.
+//! Maps the host names in transcripts to IP addresses. A real client cannot connect from `alice.example`, so
+//! it uses an address with the same number of characters.
 
 use std::net::Ipv4Addr;
 
@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 pub(super) struct Addresses(Vec<(String, Ipv4Addr)>);
 
 impl Addresses {
-    /// The address of this host, which is always the same.
+    /// Returns the address for `host`, and assigns an unused address on the first call for that host.
     pub(super) fn of(&mut self, host: &str) -> Ipv4Addr {
         if let Ok(address) = host.parse() {
             return address;
@@ -22,18 +22,19 @@ impl Addresses {
         address
     }
 
-    /// Writes the hosts for the addresses.
+    /// Replaces each assigned address in `line` with its host name.
     pub(super) fn named(&self, line: &str) -> String {
         self.0.iter().fold(line.to_owned(), |line, (host, address)| line.replace(&address.to_string(), host))
     }
 
-    /// Writes the addresses for the hosts.
+    /// Replaces each known host name in `line` with its address.
     pub(super) fn numbered(&self, line: &str) -> String {
         self.0.iter().fold(line.to_owned(), |line, (host, address)| line.replace(host, &address.to_string()))
     }
 }
 
-/// An address whose text has this length, as far as there is one.
+/// Returns an IPv4 address whose text is as close as possible to `length` characters. `number` is added to
+/// the last octet.
 fn similar(length: usize, number: u8) -> Ipv4Addr {
     // Each part has from one to three digits, and there are three dots.
     let digits = length.saturating_sub(3).clamp(5, 12);

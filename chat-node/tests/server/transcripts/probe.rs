@@ -1,4 +1,4 @@
-//! Finds out when a room has done everything that its clients asked for, on every node.
+//! Detects when every node of a room has processed all commands that clients have sent.
 
 use std::{net::SocketAddr, thread, time::Duration};
 
@@ -10,13 +10,14 @@ use crate::{
     node::{Node, until},
 };
 
-/// The rooms of transcripts have this number of channel shards.
+/// Number of channel shards in a room that runs a transcript.
 pub(super) const SHARDS: u16 = 2;
 
-/// A client on each node. They share a channel of every shard, whose messages are in the order of the log.
+/// One probe client on each node. The probes share a channel in every shard, so their messages mark positions
+/// in each shard's log.
 pub(super) struct Probes {
     clients: Vec<Client>,
-    /// Of the first node.
+    /// IRC address of the first node.
     address: SocketAddr,
     rounds: u64,
 }
@@ -42,7 +43,8 @@ impl Probes {
             client
         });
         let mut probes = Self { clients: clients.collect(), address: nodes[0].address("irc"), rounds: 0 };
-        // A node may apply a SETNAME before an earlier JOIN, which is in another shard, and then shows it to nobody.
+        // Wait for all JOINs. A node may apply a SETNAME before an earlier JOIN in another shard, and would
+        // then deliver the SETNAME to no client.
         for (later, client) in probes.clients.iter_mut().rev().enumerate() {
             for _ in 0..later * channels().len() {
                 client.wait(" JOIN ");
@@ -52,7 +54,7 @@ impl Probes {
         probes
     }
 
-    /// Returns when every node has applied what was in the log before, and what any node had proposed.
+    /// Waits until every node has applied all entries that were committed or proposed before this call.
     pub(super) fn round(&mut self) {
         self.rounds += 1;
         let round = format!("round {}", self.rounds);
@@ -68,7 +70,7 @@ impl Probes {
         }
     }
 
-    /// Waits until no node knows anybody else.
+    /// Waits until the probes are the only users on every node.
     pub(super) fn wait_until_alone(&mut self) {
         let alone = format!("There are 0 users and {} invisible", self.clients.len());
         for client in &mut self.clients {
@@ -79,7 +81,8 @@ impl Probes {
         }
     }
 
-    /// Waits until the room has this account with this password, or nobody is signed in to it any more.
+    /// Waits until the account `name` accepts `password`. If `password` is empty, waits until the user `name`
+    /// is no longer signed in.
     pub(super) fn wait_for_account(&mut self, name: &str, password: &str) {
         let probe = &mut self.clients[0];
         until(&format!("the room has the change of the account {name}"), || {
@@ -88,7 +91,8 @@ impl Probes {
                 let answer = probe.read_until("the end of WHOIS", |line| line.contains(" 318 "));
                 !answer.iter().any(|line| line.contains(" 330 "))
             } else {
-                // A client can sign in to one account only, and this one does not become a user.
+                // Use a new connection, because a client can sign in to only one account. It never registers,
+                // so it does not count as a user.
                 let mut visitor = Client::connect(self.address);
                 let message = STANDARD.encode(format!("\0{name}\0{password}"));
                 for line in ["CAP REQ sasl", "AUTHENTICATE PLAIN", &format!("AUTHENTICATE {message}")] {
@@ -97,7 +101,8 @@ impl Probes {
                 visitor.wait_any(&[" 903 ", " 904 "]).contains(" 903 ")
             };
             if !is_done {
-                // After ten wrong passwords, the node would refuse the right one, too.
+                // Poll slowly, because after ten wrong passwords the node would also reject the correct
+                // password.
                 thread::sleep(Duration::from_millis(700));
             }
             is_done

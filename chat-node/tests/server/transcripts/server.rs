@@ -23,18 +23,20 @@ use crate::{
     room, store,
 };
 
-/// Rounds without an answer for any client after which none is expected any more. What a client asks for may
-/// need several entries of the log, and not each of them is seen.
+/// Number of consecutive probe rounds without output for any client after which the room counts as idle.
+///
+/// One round is not enough, because a command may need several log entries, and not every entry produces
+/// output.
 const QUIET_ROUNDS: usize = 2;
 
-/// Ends the line with which the server answers the tests, and no transcript.
-const ANSWERED: &str = "everything-is-answered";
+/// Token of the PING that the test sends as a barrier. No line of a transcript ends with it.
+const BARRIER_TOKEN: &str = "everything-is-answered";
 
-/// The nodes of a room, and how clients connect to them.
+/// A kind of room to run transcripts in: its nodes, and the transport that clients use.
 pub(super) trait Connections: Sized {
     const OVER_WEBSOCKET: bool = false;
 
-    /// `lines` belongs into the configuration of each node.
+    /// Starts the room's nodes, with the YAML in `lines` added to each node's configuration.
     fn start(dir: &Path, lines: &str) -> (Self, Vec<Node>);
 }
 
@@ -50,7 +52,7 @@ pub(super) struct StatefulRoom {
     _room: room::Room,
 }
 
-/// The tests name the addresses of their clients.
+/// Listener settings that trust loopback as a proxy, so that the tests can choose their clients' addresses.
 const LISTENERS: &str = "trustedProxies: [127.0.0.0/8]";
 
 fn one_node(dir: &Path, lines: &str) -> Vec<Node> {
@@ -97,18 +99,19 @@ pub(super) struct Network<C> {
     probes: Probes,
     clients: Vec<Client>,
     addresses: Addresses,
-    /// Something has happened since the room was last quiet.
+    /// Whether anything has happened since the room was last idle.
     is_active: bool,
-    /// The client that has sent something since then.
+    /// Index of the client that has sent a line since the room was last idle, if any.
     sender: Option<usize>,
 }
 
 struct Client {
     wire: Wire,
     lines: Vec<String>,
-    /// The WebSocket close code if the server has closed the connection, or 0.
+    /// The WebSocket close code once the server has closed the connection, or 0 if it sent no code. `None`
+    /// while the connection is open.
     end: Option<u16>,
-    /// The client has asked to resume, and the PING that ends a resume has yet to come.
+    /// Whether the client has sent RESUME and has not yet received the PING that completes the resume.
     is_resuming: bool,
 }
 
@@ -118,7 +121,8 @@ enum Wire {
 }
 
 impl Client {
-    /// Takes what has arrived. Returns whether there was anything.
+    /// Reads all available input without blocking. Returns whether a line arrived or the connection was
+    /// closed.
     fn read(&mut self) -> bool {
         let before = (self.lines.len(), self.end);
         match &mut self.wire {
@@ -159,18 +163,21 @@ impl Client {
         before != (self.lines.len(), self.end)
     }
 
-    /// Takes the lines that were read. A server also sends PING to a client whose command waits, which on a busy host
-    /// can be any command. No transcript can foresee those.
+    /// Removes and returns the received lines, without any PING except the one that completes a resume.
+    ///
+    /// The server also pings a client whose command is delayed. On a busy host that can be any command, so
+    /// transcripts cannot predict these PINGs.
     fn take_lines(&mut self) -> Vec<String> {
         let mut lines = std::mem::take(&mut self.lines);
         lines.retain(|line| !line.starts_with("PING ") || std::mem::take(&mut self.is_resuming));
         lines
     }
 
-    /// Waits until the server has answered everything that the client has sent: its lines wait for each
-    /// other, and some for a password.
+    /// Waits until the server has replied to every line that the client has sent.
+    ///
+    /// The server processes a client's lines in order, and some lines wait for a password check.
     fn wait_for_answers(&mut self) {
-        self.write(format!("PING {ANSWERED}").as_bytes());
+        self.write(format!("PING {BARRIER_TOKEN}").as_bytes());
         let since = Instant::now();
         while self.end.is_none() {
             assert!(
@@ -179,7 +186,7 @@ impl Client {
                 self.lines
             );
             self.read();
-            if let Some(at) = self.lines.iter().position(|line| line.ends_with(ANSWERED)) {
+            if let Some(at) = self.lines.iter().position(|line| line.ends_with(BARRIER_TOKEN)) {
                 self.lines.remove(at);
                 return;
             }
@@ -188,7 +195,7 @@ impl Client {
     }
 
     fn write(&mut self, line: &[u8]) {
-        // The server may have closed the connection, which the transcript finds out.
+        // Ignore errors. If the server has closed the connection, the transcript detects that separately.
         let _ = match &mut self.wire {
             Wire::Tcp(stream, _) => stream.write_all(&[line, b"\r\n"].concat()).map_err(drop),
             Wire::WebSocket(socket) => match std::str::from_utf8(line) {
@@ -205,7 +212,8 @@ fn websocket(stream: TcpStream, address: SocketAddr, client: &str) -> WebSocket<
     tungstenite::client(request, stream).expect("a WebSocket").0
 }
 
-/// Removes the tag with the position of the directory, which moves with the clients of the tests.
+/// Removes the `chatroom.dev/seen` tag from `line`. The tag holds the directory shard's position, which the
+/// probe clients advance.
 fn without_seen(line: &str) -> String {
     let Some((before, rest)) = line.split_once(";chatroom.dev/seen=") else { return line.to_owned() };
     let end = rest.find([';', ' ']).unwrap_or(rest.len());
@@ -213,7 +221,7 @@ fn without_seen(line: &str) -> String {
 }
 
 impl<C: Connections> Network<C> {
-    /// Waits until nothing more is on its way to any client.
+    /// Waits until no more output is pending for any client.
     fn settle(&mut self) {
         if let Some(sender) = self.sender.take() {
             self.clients[sender].wait_for_answers();
@@ -276,7 +284,7 @@ impl<C: Connections> Server for Network<C> {
     }
 
     fn send(&mut self, client: usize, line: &[u8]) {
-        // Whatever others have asked for comes first.
+        // Let the room finish all earlier commands first.
         self.settle();
         self.clients[client].is_resuming |= line.starts_with(b"RESUME ");
         match std::str::from_utf8(line) {

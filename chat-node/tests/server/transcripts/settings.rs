@@ -1,17 +1,19 @@
-//! The settings of a transcript as those of a node.
+//! Translates the `@set` directives of a transcript into a node's configuration.
 
 use std::{collections::BTreeMap, path::Path};
 
 use serde_json::{Map, Value, json};
 
-/// Whether the setting can be that of a node, and the tests can still connect without an account.
+/// Returns whether the transcript setting `name` can be applied to a real node. Settings that would stop the
+/// tests from connecting without an account are not supported.
 pub(super) fn is_known(name: &str) -> bool {
     place(name).is_some()
         || matches!(name, "motd" | "channel" | "server-operator")
         || name.starts_with("channel-")
 }
 
-/// The keys of a setting with a simple value.
+/// Returns the configuration section and key for a transcript setting with a scalar value. The section is
+/// empty for a top-level key.
 fn place(name: &str) -> Option<(&'static str, &'static str)> {
     Some(match name {
         "resume-window" => ("", "resumeWindow"),
@@ -29,8 +31,8 @@ fn place(name: &str) -> Option<(&'static str, &'static str)> {
     })
 }
 
-/// The lines of a configuration file, as YAML whose values are JSON. `accounts` is the directory of managed
-/// accounts.
+/// Returns a node configuration for the transcript's `settings`, as YAML with JSON values. `accounts` is the
+/// directory of managed accounts.
 pub(super) fn lines(settings: &[(String, String)], accounts: &Path) -> String {
     let mut config = json!({
         "serverName": "irc.test",

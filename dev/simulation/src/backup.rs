@@ -1,4 +1,4 @@
-//! A single node whose disk is restored from a backup, perhaps on a host whose clock is behind.
+//! Backup and restore of a single node's disk, possibly onto a host whose clock is behind.
 
 use chat_log::disk::memory::Loss;
 use chat_state::ids::FeatureLevel;
@@ -10,27 +10,30 @@ use crate::{
     world::World,
 };
 
-/// A copy of the disk, made since the node's last start. An older one does not have the lineage that began with that
-/// start, and a clock that is behind could give its number out again.
+/// A backup of a single node's disk, taken since the node last started.
+///
+/// Older backups are never restored. Each start begins a new lineage (an epoch of the log), which an older
+/// backup would be missing. A clock that is behind could then reuse that lineage's number.
 pub(crate) struct Backup {
     disk: FaultyDisk,
-    /// Number of entries on it, of all shards.
+    /// Total number of log entries in the backup, across all shards.
     entries: u64,
     level: FeatureLevel,
 }
 
 impl World {
-    /// Restores the backup, or makes one if there is none.
+    /// Restores the existing backup, or takes a new backup if none exists at the current feature level.
     pub(crate) fn back_up_or_restore(&mut self) -> Result<(), Violation> {
         let LogBackend::Disk(host) = &mut self.backend else { return Ok(()) };
         if !self.node_slots[0].node.as_ref().is_some_and(Node::accepts_clients) {
             return Ok(());
         }
         let level = self.reference.lowest_level();
-        // Clocks jump further at later levels.
+        // A backup from an earlier feature level is discarded, because larger clock jumps are injected at
+        // later levels.
         let Some(backup) = host.backup.take().filter(|backup| backup.level == level) else {
-            let entries = self.reference.shards().map(|shard| self.reference.last(shard).0).sum();
-            host.backup = Some(Backup { disk: host.faulty_disk.flushed_copy(), entries, level });
+            let entry_count = self.reference.shards().map(|shard| self.reference.last(shard).0).sum();
+            host.backup = Some(Backup { disk: host.faulty_disk.flushed_copy(), entries: entry_count, level });
             return Ok(());
         };
         host.faulty_disk = backup.disk;

@@ -1,5 +1,5 @@
-//! Connections of clients. They carry bytes both ways, in pieces of any size, until one side cuts
-//! them.
+//! Simulated client connections. A connection carries bytes in both directions, in fragments of random size,
+//! until either side closes it.
 
 use chat_protocol::{Framed, LineFramer};
 use chat_session::{ClientInfo, ConnectionId, Framing};
@@ -12,20 +12,22 @@ use crate::{
     violation::Violation,
 };
 
+/// A simulated TCP connection between a client and a worker.
 pub(crate) struct Link {
     pub(crate) client: usize,
-    /// Slot of the node that the connection leads to.
+    /// Index of the node that the client is connected to.
     pub(crate) slot: usize,
     pub(crate) worker: usize,
     pub(crate) connection: ConnectionId,
     framer: LineFramer,
-    /// Bytes that the client has sent and the server has not read.
+    /// Bytes that the client has sent and the server has not read yet.
     up: Vec<u8>,
-    /// The client is gone, and the server does not know yet.
+    /// Whether the client has disconnected. The server may not have noticed yet.
     pub(crate) dead: bool,
-    /// The server is closing the connection.
+    /// Whether the server is closing the connection.
     pub(crate) ending: bool,
-    /// The server knows that the client is gone, and still runs the lines that it sent.
+    /// Whether the server has been notified of the disconnect, but is still executing the client's remaining
+    /// commands.
     has_left: bool,
 }
 
@@ -71,15 +73,15 @@ impl Link {
         !node.sim_workers[self.worker].worker.output(self.connection).is_empty()
     }
 
-    /// Whether nothing is in transit.
+    /// Returns whether the connection has no pending bytes in either direction and is not closing.
     pub(crate) fn is_quiet(&self, node: &Node) -> bool {
         self.up.is_empty() && !self.can_be_written(node) && !self.ending
     }
 
-    /// Lets the server read a piece of what the client has sent.
+    /// Delivers some or all of the client's pending bytes to the server.
     pub(crate) fn read(&mut self, node: &mut Node, env: &mut Env) {
-        let piece = piece(self.up.len(), env);
-        let bytes: Vec<u8> = self.up.drain(..piece).collect();
+        let length = piece(self.up.len(), env);
+        let bytes: Vec<u8> = self.up.drain(..length).collect();
         env.note(format_args!("c{} > {}", self.client, shown(&bytes)));
         let (sim_worker, now) = (&mut node.sim_workers[self.worker], env.now());
         let mut rest = &bytes[..];
@@ -92,7 +94,8 @@ impl Link {
         sim_worker.collect();
     }
 
-    /// Lets the client read a piece of what the server has written.
+    /// Delivers some or all of the server's pending output to the client. The bytes are discarded if the
+    /// client has disconnected.
     pub(crate) fn write(
         &mut self,
         node: &mut Node,
@@ -102,19 +105,23 @@ impl Link {
     ) -> Result<(), Violation> {
         let worker = &mut node.sim_workers[self.worker].worker;
         let waiting = worker.output(self.connection);
-        let piece = piece(waiting.len(), env);
-        let bytes = waiting[..piece].to_vec();
-        worker.consume(self.connection, piece);
+        let length = piece(waiting.len(), env);
+        let bytes = waiting[..length].to_vec();
+        worker.consume(self.connection, length);
         if self.dead { Ok(()) } else { client.receive(&bytes, env, reference) }
     }
 
-    /// Whether the server has yet to notice that the connection has ended.
+    /// Returns whether the server is closing the connection, or has yet to be notified that the client
+    /// disconnected.
     pub(crate) fn can_be_closed(&self) -> bool {
         self.ending || (self.dead && !self.has_left)
     }
 
-    /// Reports to the server that the connection is gone, unless the server has closed it. Returns whether
-    /// nothing is left of it.
+    /// Closes the server side of the connection, and reports the disconnect to the worker if the client
+    /// caused it.
+    ///
+    /// Returns `false` if the worker is still executing the client's commands, in which case the connection
+    /// must be kept.
     pub(crate) fn close(&mut self, node: &mut Node, env: &mut Env) -> bool {
         let sim_worker = &mut node.sim_workers[self.worker];
         if !self.ending
@@ -129,7 +136,7 @@ impl Link {
     }
 }
 
-/// Number of waiting bytes that arrive together.
-fn piece(waiting: usize, env: &mut Env) -> usize {
-    if env.rng.one_in(3) { env.rng.index(waiting + 1).max(1).min(waiting) } else { waiting }
+/// Randomly chooses how many of the `pending` bytes arrive in the next read.
+fn piece(pending: usize, env: &mut Env) -> usize {
+    if env.rng.one_in(3) { env.rng.index(pending + 1).max(1).min(pending) } else { pending }
 }

@@ -1,41 +1,45 @@
-//! Statistics of a run.
+//! Statistics of a simulation run.
 
 use std::ops::AddAssign;
 
-/// Number of times that each thing happened.
+/// Counters for the faults and other events that occurred in one or more simulation runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub steps: u64,
     pub crashes: u64,
-    /// Nodes that ended because the store or the room had continued without them.
+    /// Number of nodes that exited because the store or the rest of the room had continued without them.
     pub ended: u64,
-    /// Nodes whose program was too old for the log.
+    /// Number of nodes that exited because their binary was too old to read the log.
     pub outdated: u64,
     pub drained: u64,
-    /// Restarts of the store.
+    /// Number of times the shared store was restarted.
     pub restarts: u64,
-    /// Restarts of a store, and restored backups, in which the log lost entries.
+    /// Number of times the log lost entries, through a store restart or a restored backup.
     pub losses: u64,
-    /// Waits that a hint has ended, and those that the timer has.
+    /// Number of times a node waiting for new log entries was woken by a hint (a wake-up notification).
     pub hints: u64,
+    /// Number of times a node waiting for new log entries was woken by its fallback timer.
     pub hint_timeouts: u64,
     pub connections: u64,
+    /// Number of client connections that were dropped by an injected fault.
     pub cuts: u64,
     pub snapshots: u64,
     pub disk_full: u64,
-    /// Nodes that lost their whole disk.
+    /// Number of times a node lost its entire disk.
     pub disks_lost: u64,
-    /// Disks that were replaced by an earlier copy.
+    /// Number of times a node's disk was replaced with an earlier copy.
     pub disks_put_back: u64,
-    /// Shards that a majority wrote to while the other nodes stayed broken.
+    /// Number of test writes that a majority committed while the remaining nodes were broken. Each check
+    /// counts one write per shard.
     pub majority_writes: u64,
     pub quiet_periods: u64,
     pub corruption_refused: u64,
-    /// Changes of the number of node failures to tolerate.
+    /// Number of times the room's failure tolerance (how many nodes may fail) was reconfigured.
     pub tolerance_changes: u64,
     pub erasures: u64,
     pub chunks_damaged: u64,
-    /// Votes that members got in shards whose history they had dropped or skipped.
+    /// Number of times a Raft member became a voter in a shard whose message history it did not previously
+    /// store.
     pub histories_moved: u64,
     pub hours_until_purged: u64,
     pub entries: u64,
@@ -49,26 +53,26 @@ impl AddAssign for Counts {
         let Self {
             steps,
             crashes,
-            ended,
-            outdated,
+            ended: node_exits,
+            outdated: outdated_node_exits,
             drained,
-            restarts,
-            losses,
-            hints,
+            restarts: store_restarts,
+            losses: log_losses,
+            hints: hints_received,
             hint_timeouts,
             connections,
-            cuts,
+            cuts: dropped_connections,
             snapshots,
             disk_full,
             disks_lost,
-            disks_put_back,
+            disks_put_back: disk_rollbacks,
             majority_writes,
             quiet_periods,
             corruption_refused,
             tolerance_changes,
             erasures,
             chunks_damaged,
-            histories_moved,
+            histories_moved: history_transfers,
             hours_until_purged,
             entries,
             acknowledged,
@@ -76,26 +80,26 @@ impl AddAssign for Counts {
         } = other;
         self.steps += steps;
         self.crashes += crashes;
-        self.ended += ended;
-        self.outdated += outdated;
+        self.ended += node_exits;
+        self.outdated += outdated_node_exits;
         self.drained += drained;
-        self.restarts += restarts;
-        self.losses += losses;
-        self.hints += hints;
+        self.restarts += store_restarts;
+        self.losses += log_losses;
+        self.hints += hints_received;
         self.hint_timeouts += hint_timeouts;
         self.connections += connections;
-        self.cuts += cuts;
+        self.cuts += dropped_connections;
         self.snapshots += snapshots;
         self.disk_full += disk_full;
         self.disks_lost += disks_lost;
-        self.disks_put_back += disks_put_back;
+        self.disks_put_back += disk_rollbacks;
         self.majority_writes += majority_writes;
         self.quiet_periods += quiet_periods;
         self.corruption_refused += corruption_refused;
         self.tolerance_changes += tolerance_changes;
         self.erasures += erasures;
         self.chunks_damaged += chunks_damaged;
-        self.histories_moved += histories_moved;
+        self.histories_moved += history_transfers;
         self.hours_until_purged += hours_until_purged;
         self.entries += entries;
         self.acknowledged += acknowledged;

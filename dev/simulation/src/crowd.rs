@@ -1,9 +1,11 @@
-//! A crowd that returns: hundreds of clients lose their node at once.
+//! Simulation of a reconnection storm: a node fails, and all of its clients reconnect at once.
 //!
-//! Here, unlike in the other simulation, time passes with the work that a node does. A node that has too much to do
-//! is late, its clients give up, and return: each attempt is more work. Without limits, this keeps a room down for
-//! good. Everything but the costs of the work, the log and the clients is the product's own code, and nothing is
-//! random.
+//! Unlike in the seeded simulation, a node's work takes simulated time. An overloaded node responds late, so
+//! its clients time out and reconnect, and each attempt adds more work. Without admission limits, this
+//! feedback loop keeps a room down indefinitely.
+//!
+//! Only the cost of the work, the log and the clients are modelled. Everything else is production code, and
+//! nothing is random.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -33,20 +35,21 @@ const NODES: usize = 3;
 const SHARDS: u16 = 4;
 const CLIENTS: usize = 240;
 const BEHAVIOR: Behavior = Behavior { channel_size: 6, write_every: Duration::from_secs(1), resumes: true };
-/// Time between a lost connection and the next attempt.
+/// Time that a client waits before reconnecting after it loses its connection.
 const PAUSE_MS: u64 = 200;
-/// From a request to the entry at every node.
+/// Time from submitting a request until the committed entry reaches every node.
 const LOG_MS: u64 = 2;
 const TICK_MS: u64 = 100;
-/// Time in which everybody joins and talks, before a node is lost.
+/// Time during which the clients connect and chat before the node is killed.
 const BEFORE_MS: u64 = 60_000;
 const RESTARTED_AFTER_MS: u64 = 2_000;
-/// The simulation ends at this time after the loss.
+/// Maximum time to wait for all clients to reconnect after the node is killed.
 const GIVE_UP_MS: u64 = 60_000;
 const START_MS: u64 = 1_767_268_800_000;
 
-/// Costs in microseconds. One client stands for a hundred of a large room, so everything costs a hundred times as much
-/// as it really does.
+/// Simulated CPU time of each operation, in microseconds.
+///
+/// One simulated client represents 100 clients of a large room, so each cost is 100 times the real cost.
 mod cost {
     pub(super) const NEWCOMER: u64 = 1_000;
     pub(super) const NEWCOMER_WITH_TLS: u64 = 25_000;
@@ -55,18 +58,21 @@ mod cost {
     pub(super) const REPLAY: u64 = 50_000;
     pub(super) const EVENT_READ: u64 = 40;
 }
-/// Time in each turn for newcomers, and what the time for replays is enough for.
+/// Time that a node may spend on handshakes of new connections in one event loop iteration, in microseconds.
 const NEWCOMERS_TIME: u64 = 100_000;
+/// Maximum number of resumed sessions whose missed events are replayed in one event loop iteration. It models
+/// the worker's time budget for replays.
 const REPLAYS_PER_TURN: usize = 2;
 
-/// The observations of the clients.
+/// Client-side measurements of how the room recovered from the loss of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Outcome {
-    /// Until everybody was back, from the moment at which the remaining nodes could work.
+    /// Time until all clients had reconnected, measured from when the surviving nodes were able to work.
+    /// `None` if the room did not recover in time.
     back_after_ms: Option<u64>,
-    /// Clients of the other nodes that lost their connections before everybody was back.
+    /// Number of times a client of a surviving node was disconnected during the recovery.
     others_lost: usize,
-    /// The slowest acknowledgement of those who stayed.
+    /// Longest time that a client of a surviving node waited for a message to be acknowledged.
     slowest_ms: u64,
     connections: usize,
     lost_messages: u64,
@@ -79,7 +85,7 @@ struct Visitor {
     returns_at_ms: u64,
 }
 
-/// A connection of a client.
+/// A simulated connection between a client and a node.
 struct Link {
     client: usize,
     id: Option<ConnectionId>,
@@ -93,12 +99,20 @@ struct Node {
     background_jobs: BackgroundJobs,
     newcomers: Newcomers<u64>,
     links: BTreeMap<u64, Link>,
-    /// Connections whose handshake is over.
+    /// Connections that have completed their handshake.
     open: BTreeSet<ConnectionId>,
-    inbox: VecDeque<(u64, ShardId, Arc<Entry>)>,
-    /// The node works until then, in microseconds.
+    inbox: VecDeque<InboxEntry>,
+    /// Simulated time until which the node is busy, in microseconds.
     busy_until: u64,
     next_tick_ms: u64,
+}
+
+/// A committed log entry that is in transit to a node.
+#[derive(Clone)]
+struct InboxEntry {
+    due_ms: u64,
+    shard: ShardId,
+    entry: Arc<Entry>,
 }
 
 #[derive(Default)]
@@ -116,12 +130,15 @@ struct Room {
     connections: usize,
 }
 
-/// Kills a node, and demands that its clients return within seconds and that nobody else notices; then again while
-/// the other nodes are stalled, so that clients have given up many times before anybody serves them.
+/// Checks that a room recovers from the loss of a node without a lasting reconnection storm.
+///
+/// The killed node's clients must reconnect within seconds, and the other clients must be unaffected. A
+/// second run also stalls the surviving nodes, so that clients time out many times before they are served.
 pub fn check() -> Result<(), String> {
     let lost = run(0, cost::NEWCOMER);
-    let is_calm = lost.others_lost == 0 && lost.slowest_ms < 300;
-    if !is_calm || lost.lost_messages > 0 || lost.back_after_ms.is_none_or(|back| back > 4_000) {
+    let are_others_unaffected = lost.others_lost == 0 && lost.slowest_ms < 300;
+    if !are_others_unaffected || lost.lost_messages > 0 || lost.back_after_ms.is_none_or(|back| back > 4_000)
+    {
         return Err(format!("after the loss of a node: {lost:?}"));
     }
     let stalled = run(15_000, cost::NEWCOMER_WITH_TLS);
@@ -131,15 +148,17 @@ pub fn check() -> Result<(), String> {
     Ok(())
 }
 
-/// Kills one of three nodes. For `stalled_ms` after that, the others do nothing at all, so that many clients give up
-/// before anybody serves them.
-fn run(stalled_ms: u64, newcomer_cost: u64) -> Outcome {
+/// Kills one of three nodes and measures the recovery.
+///
+/// The surviving nodes stall for `stalled_ms` after the kill, so that many clients time out before they are
+/// served.
+fn run(stalled_ms: u64, handshake_cost_us: u64) -> Outcome {
     let mut room = Room::new();
     for now_ms in 0..BEFORE_MS {
         room.step(now_ms, None);
     }
-    assert!(room.is_complete(), "everybody is in the room before a node is lost");
-    let stayed: Vec<bool> = room.visitors.iter().map(|visitor| visitor.node != 0).collect();
+    assert!(room.is_complete(), "all clients must be connected before the node is killed");
+    let is_on_surviving_node: Vec<bool> = room.visitors.iter().map(|visitor| visitor.node != 0).collect();
     room.kill(BEFORE_MS);
     let connections = room.connections;
     let works_at_ms = BEFORE_MS + stalled_ms;
@@ -148,21 +167,21 @@ fn run(stalled_ms: u64, newcomer_cost: u64) -> Outcome {
     }
     let mut outcome =
         Outcome { back_after_ms: None, others_lost: 0, slowest_ms: 0, connections: 0, lost_messages: 0 };
-    let mut next_round_ms = BEFORE_MS + RESTARTED_AFTER_MS;
+    let mut next_rebalance_ms = BEFORE_MS + RESTARTED_AFTER_MS;
     for now_ms in BEFORE_MS..BEFORE_MS + GIVE_UP_MS {
         if now_ms == BEFORE_MS + RESTARTED_AFTER_MS {
             room.restart_first(now_ms);
         }
-        if now_ms == next_round_ms {
+        if now_ms == next_rebalance_ms {
             let moves = room.balance(now_ms);
-            next_round_ms += if moves { REBALANCE_INTERVAL.as_millis() as u64 } else { 1_000 };
+            next_rebalance_ms += if moves { REBALANCE_INTERVAL.as_millis() as u64 } else { 1_000 };
         }
-        for (client, answer) in room.step(now_ms, Some(newcomer_cost)) {
+        for (client, answer) in room.step(now_ms, Some(handshake_cost_us)) {
             match answer {
-                Answer::Acknowledged(after) if stayed[client] => {
+                Answer::Acknowledged(after) if is_on_surviving_node[client] => {
                     outcome.slowest_ms = outcome.slowest_ms.max(after.as_millis() as u64);
                 }
-                Answer::Leave if stayed[client] => outcome.others_lost += 1,
+                Answer::Leave if is_on_surviving_node[client] => outcome.others_lost += 1,
                 _ => {}
             }
         }
@@ -183,7 +202,7 @@ impl Room {
             member: Member::new(number, BEHAVIOR, Duration::ZERO),
             link: None,
             node: number / BEHAVIOR.channel_size % NODES,
-            // After the nodes have started.
+            // The clients connect after the nodes have started.
             returns_at_ms: 5_000 + 50 * number as u64,
         };
         let mut room = Self {
@@ -207,7 +226,7 @@ impl Room {
         &mut self,
         directory: Directory,
         channels: Vec<ChannelShard>,
-        inbox: VecDeque<(u64, ShardId, Arc<Entry>)>,
+        inbox: VecDeque<InboxEntry>,
         now_ms: u64,
     ) -> Node {
         self.starts += 1;
@@ -236,7 +255,7 @@ impl Room {
         }
     }
 
-    /// Starts the first node with the state of another.
+    /// Restarts the first node with a copy of the second node's state.
     fn restart_first(&mut self, now_ms: u64) {
         let other = self.nodes[1].as_ref().expect("only the first node is killed");
         let (directory, channels) = (other.worker.directory().clone(), other.worker.channels().to_vec());
@@ -249,7 +268,7 @@ impl Room {
         self.visitors.iter().all(|visitor| visitor.member.is_here)
     }
 
-    /// Moves clients, as the operator does. Returns whether any have to move.
+    /// Rebalances clients across the nodes, as the operator does. Returns whether any clients need to move.
     fn balance(&mut self, now_ms: u64) -> bool {
         let now = now(now_ms);
         let movable = |node: &Node| {
@@ -267,8 +286,11 @@ impl Room {
         true
     }
 
-    /// One millisecond. Returns what clients experienced; `Leave` is a lost connection.
-    fn step(&mut self, now_ms: u64, newcomer_cost: Option<u64>) -> Vec<(usize, Answer)> {
+    /// Advances the simulation by one millisecond. Returns the acknowledgements and disconnects that
+    /// occurred, each with the client's index.
+    ///
+    /// If `handshake_cost_us` is `None`, the nodes' work takes no simulated time.
+    fn step(&mut self, now_ms: u64, handshake_cost_us: Option<u64>) -> Vec<(usize, Answer)> {
         let mut answers = Vec::new();
         for client in 0..self.visitors.len() {
             self.act(client, now_ms, &mut answers);
@@ -277,21 +299,23 @@ impl Room {
             let Some(node) = self.nodes[n].as_mut().filter(|node| node.busy_until <= now_ms * 1_000) else {
                 continue;
             };
-            let (newcomer_cost, has_costs) = (newcomer_cost.unwrap_or_default(), newcomer_cost.is_some());
-            let Turn { requests, output, closed, cost } = node.turn(now_ms, newcomer_cost);
+            let has_costs = handshake_cost_us.is_some();
+            let Turn { requests, output, closed, cost } =
+                node.turn(now_ms, handshake_cost_us.unwrap_or_default());
             if has_costs {
                 node.busy_until = now_ms * 1_000 + cost;
             }
             let incarnation = node.worker.incarnation().unwrap_or_default();
             for (shard, entry) in self.log.append(incarnation, requests, now_ms) {
                 for node in self.nodes.iter_mut().flatten() {
-                    node.inbox.push_back((now_ms + LOG_MS, shard, Arc::clone(&entry)));
+                    let due_ms = now_ms + LOG_MS;
+                    node.inbox.push_back(InboxEntry { due_ms, shard, entry: Arc::clone(&entry) });
                 }
             }
-            for (client, link, bytes) in output {
+            for LinkOutput { client, link, bytes } in output {
                 self.receive(client, link, &bytes, now_ms, &mut answers);
             }
-            for (client, link) in closed {
+            for ClosedLink { client, link } in closed {
                 if self.visitors[client].link == Some(link) {
                     self.leave(client, now_ms);
                     answers.push((client, Answer::Leave));
@@ -359,7 +383,7 @@ impl Room {
         self.send(client, link, &out);
     }
 
-    /// The client closes its connection. The next one leads to one of the others.
+    /// Closes a client's connection and schedules a reconnect to a different node.
     fn leave(&mut self, client: usize, now_ms: u64) {
         let visitor = &mut self.visitors[client];
         if let Some(link) = visitor.link.take()
@@ -373,31 +397,44 @@ impl Room {
     }
 }
 
-/// The work of a node in a turn.
+/// The output and the CPU cost of one iteration of a node's event loop.
 struct Turn {
     requests: Vec<(ShardId, Request)>,
-    output: Vec<(usize, u64, Vec<u8>)>,
-    closed: Vec<(usize, u64)>,
+    output: Vec<LinkOutput>,
+    closed: Vec<ClosedLink>,
     cost: u64,
 }
 
+/// Bytes that a node has written to a client's connection.
+struct LinkOutput {
+    client: usize,
+    link: u64,
+    bytes: Vec<u8>,
+}
+
+/// A client connection that a node has closed.
+struct ClosedLink {
+    client: usize,
+    link: u64,
+}
+
 impl Node {
-    /// The steps of a worker's loop, in the same order.
-    fn turn(&mut self, now_ms: u64, newcomer_cost: u64) -> Turn {
+    /// Runs one iteration of the event loop, with the same steps in the same order as a real worker.
+    fn turn(&mut self, now_ms: u64, handshake_cost_us: u64) -> Turn {
         let (now, mut cost) = (now(now_ms), 0);
         let before = self.worker.counters();
-        let mut begun = Vec::new();
+        let mut accepted = Vec::new();
         while let Some(number) = self.newcomers.next_arrival(now_ms) {
-            let link = self.links.get_mut(&number).expect("nobody removes a link before it begins");
+            let link = self.links.get_mut(&number).expect("a link is not removed before it is accepted");
             let id = self.worker.connect(client_info(link.client), now);
             link.id = Some(id);
-            begun.push(id);
+            accepted.push(id);
         }
-        begun.into_iter().for_each(|id| self.newcomers.is_readable(id));
+        accepted.into_iter().for_each(|id| self.newcomers.is_readable(id));
         while cost < NEWCOMERS_TIME
             && let Some(id) = self.newcomers.next_readable()
         {
-            cost += newcomer_cost;
+            cost += handshake_cost_us;
             self.open.insert(id);
         }
         let is_open = |link: &Link| link.id.is_some_and(|id| self.open.contains(&id));
@@ -407,8 +444,8 @@ impl Node {
             self.read(number, now);
         }
         let mut requests = self.worker.take_requests();
-        while self.inbox.front().is_some_and(|(due_ms, ..)| *due_ms <= now_ms) {
-            let Some((_, shard, entry)) = self.inbox.pop_front() else { break };
+        while self.inbox.front().is_some_and(|next| next.due_ms <= now_ms) {
+            let Some(InboxEntry { shard, entry, .. }) = self.inbox.pop_front() else { break };
             cost += cost::PROPOSAL * entry.proposals.len() as u64;
             self.worker.committed(shard, &entry, now);
         }
@@ -433,9 +470,9 @@ impl Node {
         cost += cost::REPLAY * replays as u64
             + cost::EVENT_READ * (after.events_read - before.events_read)
             + cost::DELIVERY * (after.deliveries - before.deliveries);
-        let mut turn = Turn { requests, output: Vec::new(), closed: Vec::new(), cost };
-        self.take_output(&mut turn);
-        turn
+        let mut result = Turn { requests, output: Vec::new(), closed: Vec::new(), cost };
+        self.take_output(&mut result);
+        result
     }
 
     fn read(&mut self, number: u64, now: Now) {
@@ -455,7 +492,7 @@ impl Node {
         }
     }
 
-    fn take_output(&mut self, turn: &mut Turn) {
+    fn take_output(&mut self, result: &mut Turn) {
         let closing = self.worker.take_closing();
         self.worker.take_resumed_reading();
         let by_id: BTreeMap<ConnectionId, u64> =
@@ -464,12 +501,12 @@ impl Node {
             let Some(number) = by_id.get(&id) else { continue };
             let bytes = self.worker.output(id).to_vec();
             self.worker.consume(id, bytes.len());
-            turn.output.push((self.links[number].client, *number, bytes));
+            result.output.push(LinkOutput { client: self.links[number].client, link: *number, bytes });
         }
         for (id, _) in closing {
             let Some(number) = by_id.get(&id) else { continue };
             if let Some(link) = self.links.remove(number) {
-                turn.closed.push((link.client, *number));
+                result.closed.push(ClosedLink { client: link.client, link: *number });
             }
             self.worker.forget(id);
             self.open.remove(&id);
@@ -478,7 +515,7 @@ impl Node {
 }
 
 impl Log {
-    /// Each shard's requests become an entry.
+    /// Commits the requests as one log entry per shard, and returns the new entries.
     fn append(
         &mut self,
         incarnation: Incarnation,

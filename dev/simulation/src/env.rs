@@ -1,4 +1,4 @@
-//! Environment of a run: time, random numbers and the trace.
+//! The environment of a simulation run: clocks, random number generator and event trace.
 
 use std::{
     fmt::{self, Write},
@@ -9,14 +9,14 @@ use chat_session::Now;
 
 use crate::rng::Rng;
 
-/// Wall-clock time at the start of every run.
+/// Wall-clock time at which every simulation run starts, in milliseconds since the Unix epoch.
 pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
 
 pub(crate) struct Env {
     pub(crate) rng: Rng,
     pub(crate) trace: Trace,
     monotonic_ms: u64,
-    /// Difference between the wall clock and the monotonic clock. It jumps.
+    /// Offset of the wall clock from the monotonic clock. Injected clock faults change it.
     wall_offset_ms: u64,
 }
 
@@ -51,7 +51,7 @@ impl Env {
     }
 }
 
-/// Hash of everything that happens. Can print the events as well.
+/// A running hash of all simulation events, which can also print each event.
 pub(crate) struct Trace {
     hash: DefaultHasher,
     print: bool,
@@ -66,7 +66,7 @@ impl Trace {
         }
     }
 
-    /// The hash. It is equal for two runs in which the same happened.
+    /// Returns the hash of all events so far. Two identical runs have the same hash.
     pub(crate) fn digest(&self) -> u64 {
         self.hash.finish()
     }
@@ -81,7 +81,7 @@ impl Write for Hashing<'_> {
     }
 }
 
-/// Text form of bytes in a trace.
+/// Formats bytes as escaped text for the event trace.
 pub(crate) fn shown(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).escape_debug().to_string()
 }

@@ -1,9 +1,9 @@
-//! Checks of a client's sessions at the end of a run, against what the client should have seen
-//! according to the log.
+//! End-of-run checks that compare what each client session saw with what it should have seen according to the
+//! log.
 //!
-//! The rules of who sees what are deliberately written here a second time, as simply as possible.
+//! The visibility rules are deliberately reimplemented here, as simply as possible.
 //!
-//! Some events are too old for a resume to know of. Those may be missing; the documentation of
+//! Some events are too old to be replayed when a session resumes, and may be missing. The documentation of
 //! [`chat_state::replay::replay`] lists these cases.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,10 +20,12 @@ use crate::{
     violation::{Violation, ensure},
 };
 
-/// Checks a session's messages and subscriptions. `complete` sessions must have seen everything.
+/// Checks the messages that a session sent and the events that it received against the log.
+///
+/// If `must_be_complete` is set, the session must have received every event addressed to it.
 pub(crate) fn check_session(
     session: &ClientSession,
-    complete: bool,
+    must_be_complete: bool,
     reference: &ReferenceReplica,
 ) -> Result<(), Violation> {
     check_messages(session, reference)?;
@@ -31,7 +33,7 @@ pub(crate) fn check_session(
         return Ok(());
     }
     ensure!(
-        !complete || session.unreported_losses.is_empty(),
+        !must_be_complete || session.unreported_losses.is_empty(),
         Acknowledged,
         "the server did not report to {} that shards {:?} lost entries",
         session.username,
@@ -39,7 +41,7 @@ pub(crate) fn check_session(
     );
     let Some(user) = reference.user(&session.username) else {
         ensure!(
-            reference.has_lost() && !complete,
+            reference.has_lost() && !must_be_complete,
             Acknowledged,
             "{} was registered but is not in the log",
             session.username
@@ -47,7 +49,7 @@ pub(crate) fn check_session(
         return Ok(());
     };
     for shard in reference.shards().filter(|shard| !shard.is_directory()) {
-        check_stream(session, user, shard, complete, reference)?;
+        check_stream(session, user, shard, must_be_complete, reference)?;
     }
     Ok(())
 }
@@ -75,9 +77,10 @@ fn check_messages(session: &ClientSession, reference: &ReferenceReplica) -> Resu
     Ok(())
 }
 
-/// Whether each copy is a direct message to another user. The client sends a message again to the
-/// same nick, which may belong to somebody else by then, whose home is another shard. Reuse of an
-/// id for another target is only noticed within a shard.
+/// Returns whether all stored copies of a message are direct messages in different shards.
+///
+/// Such duplicates are legitimate. A client resends a message to the same nick, which may by then belong to a
+/// user in another shard. Message IDs are only deduplicated within a shard.
 fn is_to_several_users(stored: &[(ShardId, Position)], reference: &ReferenceReplica) -> bool {
     let shards: BTreeSet<ShardId> = stored.iter().map(|(shard, _)| *shard).collect();
     let is_direct = |(shard, at): &(ShardId, Position)| {
@@ -92,7 +95,7 @@ fn check_stream(
     session: &ClientSession,
     user: UserId,
     shard: ShardId,
-    complete: bool,
+    must_be_complete: bool,
     reference: &ReferenceReplica,
 ) -> Result<(), Violation> {
     let expected = expected(session, user, shard, reference);
@@ -101,10 +104,10 @@ fn check_stream(
     let gaps = session.gaps.get(&shard.0).map_or(&[][..], Vec::as_slice);
     let mut next = expected.iter().peekable();
     for (n, SeenEvent { position, what }) in seen.iter().enumerate() {
-        // Events before a reported gap's end may be missing.
-        let gone = gaps.iter().filter(|(at, _)| *at <= n).map(|(_, oldest)| *oldest).max().unwrap_or(0);
+        // Events before the end of a reported gap may be missing.
+        let gap_end = gaps.iter().filter(|(at, _)| *at <= n).map(|(_, oldest)| *oldest).max().unwrap_or(0);
         let same = |due: &ExpectedEvent| position.unwrap_or(due.at) == due.at && *what == due.what;
-        while next.peek().is_some_and(|due| (due.at < gone || due.may_be_gone) && !same(due)) {
+        while next.peek().is_some_and(|due| (due.at < gap_end || due.may_be_missing) && !same(due)) {
             next.next();
         }
         let due = next.next();
@@ -117,9 +120,9 @@ fn check_stream(
         );
     }
     let end = gaps.iter().map(|(_, oldest)| *oldest).max().unwrap_or(0);
-    let missed = next.find(|due| due.at >= end && !due.may_be_gone);
+    let missed = next.find(|due| due.at >= end && !due.may_be_missing);
     ensure!(
-        !complete || missed.is_none(),
+        !must_be_complete || missed.is_none(),
         Subscription,
         "{} (user {user}) never saw {missed:?} in shard {shard}",
         session.username
@@ -127,14 +130,14 @@ fn check_stream(
     Ok(())
 }
 
-/// The events that the session should have seen in a shard.
+/// Returns the events in `shard` that the session should have received, in order.
 fn expected(
     session: &ClientSession,
     user: UserId,
     shard: ShardId,
     reference: &ReferenceReplica,
 ) -> Vec<ExpectedEvent> {
-    let mut walk = Walk {
+    let mut collector = Walk {
         session,
         user,
         reference,
@@ -144,31 +147,35 @@ fn expected(
         out: Vec::new(),
     };
     for event in reference.events(shard) {
-        walk.take(event);
+        collector.take(event);
     }
-    walk.out
+    collector.out
 }
 
+/// Replays a shard's events and collects those that one session should have received.
 struct Walk<'a> {
     session: &'a ClientSession,
     user: UserId,
     reference: &'a ReferenceReplica,
-    /// Channels that the user is in, with the user's prefixes there.
+    /// The channels that the user has joined, each with the user's membership prefixes (such as operator or
+    /// voice).
     ranks: BTreeMap<ChannelId, BTreeSet<MemberPrefix>>,
-    /// Names of all channels: a `Settings` event gives only their ids.
+    /// Channel names by ID. They are needed because a `Settings` event contains only IDs.
     names: BTreeMap<ChannelId, String>,
     shard: ShardId,
     out: Vec<ExpectedEvent>,
 }
 
-/// An event that the session should have seen.
+/// An event that a client session should have received.
 #[derive(Debug)]
 struct ExpectedEvent {
     at: u64,
     what: String,
-    /// The channel has ended, and its event is no longer kept for resumes; or the message was erased. No gap is
-    /// reported for it.
-    may_be_gone: bool,
+    /// Whether the session may miss this event without being notified of a gap.
+    ///
+    /// This is the case if the message was erased, or if the channel no longer exists and the event has left
+    /// the replay buffer.
+    may_be_missing: bool,
 }
 
 fn channel_of(kind: &EventKind) -> Option<ChannelId> {
@@ -186,10 +193,11 @@ fn channel_of(kind: &EventKind) -> Option<ChannelId> {
 impl Walk<'_> {
     fn show(&mut self, event: &Event, what: String) {
         let (shard, at) = (self.reference.shard(self.shard), event.position);
-        let ended = channel_of(&event.kind).is_some_and(|channel| shard.channel(channel).is_none());
-        let may_be_gone = self.session.kind.resume && ended && at < shard.replay_buffer().oldest();
-        let may_be_gone = may_be_gone || self.reference.history.is_erased(self.shard, event);
-        self.out.push(ExpectedEvent { at: at.0, what, may_be_gone });
+        let is_channel_gone = channel_of(&event.kind).is_some_and(|channel| shard.channel(channel).is_none());
+        let cannot_be_replayed =
+            self.session.kind.resume && is_channel_gone && at < shard.replay_buffer().oldest();
+        let may_be_missing = cannot_be_replayed || self.reference.history.is_erased(self.shard, event);
+        self.out.push(ExpectedEvent { at: at.0, what, may_be_missing });
     }
 
     fn take(&mut self, event: &Event) {
@@ -268,7 +276,7 @@ impl Walk<'_> {
             MessageKind::Notice => "NOTICE",
             MessageKind::Tagmsg | MessageKind::Redact => return,
         };
-        let shown = match target {
+        let is_visible = match target {
             Target::Channel { channel, at_least } => self
                 .ranks
                 .get(channel)
@@ -276,22 +284,23 @@ impl Walk<'_> {
             Target::User { user } => *user == self.user,
         };
         if own && matches!(target, Target::User { user } if *user == self.user) {
-            // The client sees echo and message, or only one of them, depending on its capabilities.
+            // Depending on its capabilities, a client that messages itself sees the echo, the message or
+            // both.
             return;
         }
-        let shown = if own { self.session.kind.echo } else { shown };
-        if shown {
-            let place = match target {
+        let is_visible = if own { self.session.kind.echo } else { is_visible };
+        if is_visible {
+            let recipient = match target {
                 Target::Channel { at_least: None, .. } => name.to_owned(),
                 Target::Channel { at_least: Some(MemberPrefix::Voice), .. } => format!("+{name}"),
-                // The clients use no other ranks.
+                // The simulated clients address no other membership prefixes.
                 Target::Channel { at_least: Some(_), .. } => format!("@{name}"),
                 Target::User { .. } => String::new(),
             };
-            // The stored prefix is the sender's, whatever nick it has by now.
+            // The stored prefix identifies the sender, even if its nick has changed since.
             debug_assert!(self.reference.user(username(&message.prefix)).is_some());
             let text = first_word(&message.text);
-            self.show(event, describe_event(verb, username(&message.prefix), &place, text));
+            self.show(event, describe_event(verb, username(&message.prefix), &recipient, text));
         }
     }
 }
@@ -300,7 +309,7 @@ fn username(prefix: &str) -> &str {
     prefix.split_once('!').and_then(|(_, rest)| rest.split_once('@')).map_or(prefix, |(username, _)| username)
 }
 
-/// Checks that a client which has seen everything has the right view of its nick and channels.
+/// Checks that a fully caught-up client agrees with the log about its nick, its channels and their members.
 pub(crate) fn check_view(
     client: &Client,
     session: &ClientSession,
@@ -338,7 +347,7 @@ pub(crate) fn check_view(
     ensure!(
         seen == channels,
         Subscription,
-        "{} believes in {seen:?}, but it is {channels:?}",
+        "{} sees the channels and members {seen:?}, but the log has {channels:?}",
         session.username
     );
     Ok(())

@@ -1,4 +1,4 @@
-//! Faults that are injected into a run, apart from what the clients do themselves.
+//! Random fault injection. Misbehaviour of the clients themselves is simulated in the `client` module.
 
 use chat_state::ids::{FeatureLevel, ShardId};
 
@@ -10,6 +10,7 @@ use crate::{
     world::{Action, World},
 };
 
+/// A kind of fault that the simulation can inject at random.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
     Crash,
@@ -42,34 +43,39 @@ pub(crate) enum Fault {
     ToggleSplit,
 }
 
-/// Minutes or, where the room doubts such jumps, weeks.
-fn clock_error_ms(rng: &mut Rng, doubts_jumps: bool) -> i64 {
+/// Returns a random clock error of up to one hour in either direction.
+///
+/// If `room_rejects_jumps` is set, meaning that the room guards against large clock jumps, the error is
+/// sometimes up to 30 days.
+fn clock_error_ms(rng: &mut Rng, room_rejects_jumps: bool) -> i64 {
     const MINUTE_MS: i64 = 60_000;
-    let most = if doubts_jumps && rng.one_in(3) { 30 * 24 * 60 } else { 60 };
-    (rng.below(2 * most).cast_signed() - most.cast_signed()) * MINUTE_MS
+    let max_minutes = if room_rejects_jumps && rng.one_in(3) { 30 * 24 * 60 } else { 60 };
+    (rng.below(2 * max_minutes).cast_signed() - max_minutes.cast_signed()) * MINUTE_MS
 }
 
 impl World {
-    /// Adds the possible faults. A rate is in thousandths of the other actions' weights, so that it
-    /// means the same in all runs.
+    /// Adds the faults to the weighted list of possible next actions.
+    ///
+    /// A fault's rate is in thousandths of the total weight of the other actions, so that it means the same
+    /// in every run.
     pub(crate) fn faults(&self, possible: &mut Vec<(u64, Action)>) {
-        let others: u64 = possible.iter().map(|(weight, _)| weight).sum();
+        let total_weight: u64 = possible.iter().map(|(weight, _)| weight).sum();
         for (weight, _) in &mut *possible {
             *weight *= 1_000;
         }
         possible.extend(
-            self.fault_rates().into_iter().map(|(rate, fault)| (rate * others, Action::Fault(fault))),
+            self.fault_rates().into_iter().map(|(rate, fault)| (rate * total_weight, Action::Fault(fault))),
         );
         if let LogBackend::Disk(_) = self.backend {
-            possible.push((others * 8, Action::Snapshot));
+            possible.push((total_weight * 8, Action::Snapshot));
         }
     }
 
     pub(crate) fn fault_rates(&self) -> Vec<(u64, Fault)> {
         let rates = self.plan.faults;
-        // The disk of a single node is corrupted when the node starts.
+        // A single node's disk is instead corrupted when the node starts.
         let replicated = matches!(self.backend, LogBackend::Nodes(_));
-        // The other worker goes on, and lets the users of the abandoned one leave.
+        // The second worker keeps running, and removes the users of the abandoned worker.
         let has_spare_worker = matches!(self.backend, LogBackend::Disk(_)) && self.plan.workers > 1;
         vec![
             (rates.crash, Fault::Crash),
@@ -106,7 +112,7 @@ impl World {
     pub(crate) fn fault(&mut self, fault: Fault) -> Result<(), Violation> {
         self.env.note(format_args!("{fault:?}"));
         let slot = self.env.rng.index(self.node_slots.len());
-        let doubts_jumps = self.reference.lowest_level() >= FeatureLevel(4);
+        let room_rejects_jumps = self.reference.lowest_level() >= FeatureLevel(4);
         match (fault, &mut self.backend) {
             (Fault::Crash, _) => {
                 let loss = loss(&mut self.env.rng);
@@ -130,16 +136,16 @@ impl World {
             (Fault::Backup, _) => return self.back_up_or_restore(),
             (Fault::Clock, _) if self.env.rng.one_in(4) => self.correct_clocks(),
             (Fault::Clock, LogBackend::Store(store)) if self.env.rng.one_in(2) => {
-                let error_ms = clock_error_ms(&mut self.env.rng, doubts_jumps);
+                let error_ms = clock_error_ms(&mut self.env.rng, room_rejects_jumps);
                 store.set_clock(error_ms);
             }
             (Fault::Clock, LogBackend::Nodes(cluster)) if self.env.rng.one_in(2) => {
-                let error_ms = clock_error_ms(&mut self.env.rng, doubts_jumps);
+                let error_ms = clock_error_ms(&mut self.env.rng, room_rejects_jumps);
                 cluster.set_clock(slot, error_ms);
             }
             (Fault::Clock, _) => {
-                let error_ms = clock_error_ms(&mut self.env.rng, doubts_jumps);
-                // The room corrects a single wrong clock, but not all of them.
+                let error_ms = clock_error_ms(&mut self.env.rng, room_rejects_jumps);
+                // The room compensates for one wrong clock, but not for all clocks being wrong.
                 self.jump_clocks(error_ms);
             }
             (Fault::Restart, LogBackend::Store(_)) => return self.restart_store(),
@@ -152,8 +158,8 @@ impl World {
                 Fault::SlowStore => store.slow_down(self.env.now_ms() + self.env.rng.below(5_000)),
                 Fault::PartitionFromStore => {
                     let now = self.env.now_ms();
-                    let most = *self.env.rng.pick(&[500, 5_000, 12_000]);
-                    store.partition_from_store(slot, now, now + self.env.rng.below(most));
+                    let max_duration_ms = *self.env.rng.pick(&[500, 5_000, 12_000]);
+                    store.partition_from_store(slot, now, now + self.env.rng.below(max_duration_ms));
                 }
                 _ => self.inject_node_fault(slot, fault),
             },
@@ -173,12 +179,12 @@ impl World {
             }
             (Fault::ResetConnection, LogBackend::Nodes(cluster)) => cluster.reset_connection(),
             (Fault::Partition, LogBackend::Nodes(cluster)) => {
-                let most = *self.env.rng.pick(&[500, 5_000, 12_000]);
-                cluster.partition(self.env.now_ms() + self.env.rng.below(most));
+                let max_duration_ms = *self.env.rng.pick(&[500, 5_000, 12_000]);
+                cluster.partition(self.env.now_ms() + self.env.rng.below(max_duration_ms));
             }
             (Fault::OneWayPartition, LogBackend::Nodes(cluster)) => {
-                let most = *self.env.rng.pick(&[500, 5_000, 12_000]);
-                cluster.partition_one_way(self.env.now_ms() + self.env.rng.below(most));
+                let max_duration_ms = *self.env.rng.pick(&[500, 5_000, 12_000]);
+                cluster.partition_one_way(self.env.now_ms() + self.env.rng.below(max_duration_ms));
             }
             (Fault::TransferLeadership, LogBackend::Nodes(cluster)) => cluster.transfer_leadership(slot),
             (Fault::ToggleSplit, LogBackend::Nodes(cluster)) => {
@@ -187,11 +193,11 @@ impl World {
             }
             (Fault::RemoveMember, LogBackend::Nodes(cluster)) => cluster.remove_member(slot),
             (Fault::ChangeTolerance, LogBackend::Nodes(cluster)) => {
-                // One more than there are nodes for is possible as well.
-                let most = usize::from(self.plan.tolerate) + 2;
-                cluster.change_tolerance(u16::try_from(self.env.rng.index(most)).unwrap_or(0));
+                // The new tolerance may be one higher than the number of nodes can support.
+                let bound = usize::from(self.plan.tolerate) + 2;
+                cluster.change_tolerance(u16::try_from(self.env.rng.index(bound)).unwrap_or(0));
                 self.counts.tolerance_changes += 1;
-                // A node that starts again reads the new configuration.
+                // Restart the node so that it reads the new configuration.
                 self.drain(slot);
             }
             (Fault::CorruptDisk, LogBackend::Nodes(cluster)) => {
@@ -232,13 +238,13 @@ impl World {
         let node_slot = &mut self.node_slots[slot];
         match fault {
             Fault::Pause => {
-                let most = *self.env.rng.pick(&[500, 4_000, 12_000]);
-                node_slot.paused_until_ms = now + self.env.rng.below(most);
+                let max_duration_ms = *self.env.rng.pick(&[500, 4_000, 12_000]);
+                node_slot.paused_until_ms = now + self.env.rng.below(max_duration_ms);
             }
             Fault::StuckReader => {
                 if let Some(NodeLog::Store(store_log)) = node_slot.node.as_mut().map(|node| &mut node.log) {
-                    let most = *self.env.rng.pick(&[500, 4_000, 12_000]);
-                    store_log.reader_stuck_until_ms = now + self.env.rng.below(most);
+                    let max_duration_ms = *self.env.rng.pick(&[500, 4_000, 12_000]);
+                    store_log.reader_stuck_until_ms = now + self.env.rng.below(max_duration_ms);
                 }
             }
             Fault::AbandonWorker => self.abandon_worker(slot),
@@ -246,7 +252,7 @@ impl World {
             Fault::Cut => self.cut_one(),
             Fault::Block => {
                 let Some(node) = &mut node_slot.node else { return };
-                // Prefers a shard for which requests wait.
+                // Prefer a shard that has pending requests.
                 let waiting: Vec<(usize, ShardId)> = node
                     .sim_workers
                     .iter()
@@ -274,13 +280,15 @@ impl World {
                     (None, None) => {}
                 }
             }
-            // A fault of another kind of room.
+            // The fault does not apply to this kind of room.
             _ => {}
         }
     }
 
-    /// A worker or its requests stall, and its clients give up on it. Their last command reaches the log later, when their
-    /// users may be gone.
+    /// Stalls a worker or its log requests, and makes its clients disconnect.
+    ///
+    /// Each client sends a final `JOIN`, which reaches the log late, possibly after the user has been
+    /// removed.
     fn abandon_worker(&mut self, slot: usize) {
         let Some(node) = &mut self.node_slots[slot].node else { return };
         let worker = node.sim_workers.len() - 1;
@@ -288,7 +296,9 @@ impl World {
         if self.env.rng.one_in(3) {
             node.sim_workers[worker].stalled_until_ms = until_ms;
         } else {
-            (1..=self.plan.shards).for_each(|shard| node.sim_workers[worker].block(ShardId(shard), until_ms));
+            for shard in 1..=self.plan.shards {
+                node.sim_workers[worker].block(ShardId(shard), until_ms);
+            }
         }
         let links = self.links.values_mut();
         for link in links.filter(|link| (link.slot, link.worker) == (slot, worker) && !link.dead) {

@@ -1,4 +1,4 @@
-//! The disk of a host, with injected faults.
+//! An in-memory disk with fault injection.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::rng::Rng;
 #[derive(Default)]
 pub(crate) struct FaultyDisk {
     disk: MemoryDisk,
-    /// Number of the disk operation at which the power fails.
+    /// Operation count at which the disk loses power, or `None` if no power failure is scheduled.
     cut_at: Option<u64>,
     syncs_fail: bool,
     full: bool,
@@ -33,7 +33,7 @@ impl FaultyDisk {
         self.syncs_fail = true;
     }
 
-    /// Whether an injected fault explains an error of the disk.
+    /// Returns whether a power failure or fsync failure has been injected, so that I/O errors are expected.
     pub(crate) fn excuses_failure(&self) -> bool {
         self.syncs_fail || self.has_no_power()
     }
@@ -46,16 +46,17 @@ impl FaultyDisk {
         self.full
     }
 
-    /// Leaves this many bytes free. With `kept_space_too`, even space that was reserved for a file
-    /// is gone.
-    pub(crate) fn fill(&mut self, free: u64, kept_space_too: bool) {
+    /// Limits the disk's capacity so that only `free_bytes` remain free.
+    ///
+    /// If `fail_preallocated_writes` is set, even writes to space that a file has already reserved fail.
+    pub(crate) fn fill(&mut self, free_bytes: u64, fail_preallocated_writes: bool) {
         let used: u64 = self
             .disk
             .list()
             .map(|files| files.iter().map(|file| file.length).sum())
             .expect("listing does not fail");
-        self.disk.set_capacity(Some(used + free));
-        self.disk.fail_writes_full(kept_space_too);
+        self.disk.set_capacity(Some(used + free_bytes));
+        self.disk.fail_writes_full(fail_preallocated_writes);
         self.full = true;
     }
 
@@ -65,19 +66,20 @@ impl FaultyDisk {
         self.full = false;
     }
 
-    /// Ends the process. If there is a loss, the host loses its power too.
+    /// Simulates a crash and clears injected power and fsync failures. `loss` determines which unflushed
+    /// writes are lost.
     pub(crate) fn crash(&mut self, loss: Loss) {
         self.disk.crash(loss);
         self.cut_at = None;
         self.syncs_fail = false;
     }
 
-    /// A copy of the disk for another host, without faults.
+    /// Returns a copy of the disk without the injected faults, for use on another host.
     pub(crate) fn copy_without_faults(&self) -> Self {
         Self { disk: self.disk.copy(), ..Self::default() }
     }
 
-    /// A copy with only what was flushed, and with free space.
+    /// Returns a copy of the disk that contains only flushed data and has no capacity limit.
     pub(crate) fn flushed_copy(&self) -> Self {
         let mut copy = self.copy_without_faults();
         copy.crash(Loss::All);
@@ -85,22 +87,22 @@ impl FaultyDisk {
         copy
     }
 
-    /// Its files by name.
+    /// Returns the name and contents of every file on the disk.
     pub(crate) fn contents(&self) -> Vec<(String, Vec<u8>)> {
         let files = self.disk.list().unwrap_or_default().into_iter();
         files.filter_map(|file| Some((file.name.clone(), self.disk.read(&file.name).ok()?))).collect()
     }
 
-    /// Flips a bit within the first bytes of a file.
-    pub(crate) fn flip_bit(&mut self, file: &str, bytes: u64, rng: &mut Rng) {
-        self.disk.flip_bit(file, rng.below(bytes * 8));
+    /// Flips a random bit within the first `length` bytes of `file`.
+    pub(crate) fn flip_bit(&mut self, file: &str, length: u64, rng: &mut Rng) {
+        self.disk.flip_bit(file, rng.below(length * 8));
     }
 }
 
-/// Chooses what a crash does to writes that were not synced.
+/// Randomly chooses which unflushed writes are lost in a crash.
 pub(crate) fn loss(rng: &mut Rng) -> Loss {
     match rng.below(6) {
-        // The process died, but not the host.
+        // Only the process crashed, not the host.
         0 | 1 => Loss::Nothing,
         2 => Loss::All,
         3 => Loss::TornAt(rng.index(4096)),

@@ -1,5 +1,7 @@
-//! Incidents: faults that strike a healthy replicated room together, or in an order that random faults hardly ever
-//! have. The seed chooses the nodes and the times.
+//! Scripted failure scenarios for a healthy replicated room.
+//!
+//! Each incident combines faults in a way that random injection hardly ever produces. The seed chooses the
+//! nodes and the timing.
 
 use chat_log::disk::memory::Loss;
 use chat_state::ids::ShardId;
@@ -9,29 +11,34 @@ use crate::{
     world::{Activity, World},
 };
 
+/// A scripted failure scenario for a room that replicates its log with Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Incident {
-    /// Fewer than half of the nodes are dead, frozen or partly cut off.
+    /// A minority of the nodes is crashed, paused or partitioned from some of the other nodes.
     Outage,
-    /// A leader is cut off from a majority, except for one of its members.
+    /// The leader is partitioned from a majority of the voters, except for one follower that can reach both
+    /// sides.
     Bridge,
-    /// As many disks are lost at once as the room tolerates.
+    /// The maximum tolerated number of nodes lose their disks at the same time.
     LostDisks,
-    /// A voter starts from an old copy of its disk, and then reaches only voters that lack what it forgot.
+    /// A voter restarts from an outdated copy of its disk. It can then reach only voters that are also
+    /// missing the entries it lost.
     OldDisk,
-    /// A follower is cut off while it saves a snapshot, until it needs one of the leader.
+    /// A follower is partitioned while it saves a snapshot, until it lags so far behind that the leader must
+    /// send it a snapshot.
     Lag,
-    /// A bit flips in the history of a voter.
+    /// A bit is flipped in a chunk of message history on a voter's disk.
     DamagedChunk,
-    /// A voter leaves a room with split history, and its node joins again, while other nodes crash.
+    /// A voter is removed and its node rejoins, while random nodes crash. Used in rooms with split history,
+    /// where only a shard's voters store its messages.
     Resize,
 }
 
-/// The voters of a shard, by slot.
+/// The leader and followers of one shard's Raft group, identified by node index.
 struct Voters {
     shard: ShardId,
     leader: usize,
-    /// In random order.
+    /// The voters other than the leader, in random order.
     followers: Vec<usize>,
 }
 
@@ -48,7 +55,7 @@ impl World {
             self.begin_quiet_period()?;
         }
         self.run_until(|world| world.cluster().is_fully_replicated(3))?;
-        // The snapshots of the directory have no chunks.
+        // Snapshots of the directory shard have no history chunks.
         let shards = self.reference.shards().filter(|shard| !needs_chunks || !shard.is_directory());
         let shard = *self.env.rng.pick(&shards.collect::<Vec<_>>());
         let Some((leader, followers)) = self.cluster().voters(shard) else { return Ok(()) };
@@ -99,7 +106,11 @@ impl World {
         self.demand_progress(&others)
     }
 
-    /// The leader stays reachable until the voter has asked it: otherwise nobody knows what the voter forgot.
+    /// Restarts a follower from an outdated copy of its disk, then partitions it together with voters that
+    /// are also behind.
+    ///
+    /// The leader stays reachable until the follower has asked which entries it had acknowledged. Otherwise,
+    /// no reachable node would know what the follower lost.
     fn put_disk_back(&mut self, Voters { shard, leader, followers }: &Voters) -> Result<(), Violation> {
         let majority = &followers[..=followers.len() / 2];
         let (slot, behind) = (majority[0], &majority[1..]);
@@ -107,7 +118,8 @@ impl World {
         self.cluster().isolate(behind);
         self.cluster().append_empty(*leader, *shard, std::sync::mpsc::channel().0);
         self.run_between(300, 2_000)?;
-        // Nobody else knows what the voter has just committed in shards that it leads.
+        // Stop the clients: no other node knows yet what the follower has just committed in the shards that
+        // it leads.
         self.activity = Activity::Nothing;
         if !self.run_at_most(2_000, |world| world.cluster().knows_as_much(*leader, slot))? {
             self.end_outage();
@@ -124,7 +136,7 @@ impl World {
         self.cluster().isolate(majority);
         self.run_between(1_000, 3_000)?;
         self.end_outage();
-        // A further fault could end the only nodes that know.
+        // Wait for recovery, because another fault could stop the only nodes that have the lost entries.
         self.run_until(|world| world.is_up())
     }
 
@@ -134,10 +146,11 @@ impl World {
         self.run_at_most(4_000, |world| !world.cluster().stall(slot).is_due())?;
         self.cluster().stall(slot).set_due(false);
         self.cluster().isolate(&[slot]);
-        // Until its connections break, they keep the entries for it.
+        // Until the follower's connections time out, they buffer the entries for it.
         self.run_for(3_500)?;
         self.run_at_most(8_000, |world| world.cluster().needs_snapshot(slot, *leader, *shard))?;
-        // Workers that run end the process as soon as they read that it was declared dead.
+        // Stall the workers, which would otherwise exit as soon as they read that their node was declared
+        // dead.
         let until_ms = self.env.now_ms() + self.env.rng.below(3_000);
         for sim_worker in self.node_slots[slot].node.iter_mut().flat_map(|node| &mut node.sim_workers) {
             sim_worker.stalled_until_ms = until_ms;

@@ -1,38 +1,47 @@
-//! Deterministic simulation of a room: the real log, state machines and sessions on a simulated
-//! disk or store, clock, network and random number generator. Simulated clients talk to it in real
-//! IRC lines.
+//! Deterministic simulation of a chat room. The real log, state machines and sessions run on a simulated disk
+//! or store, clock, network and random number generator. Simulated clients talk to the room in IRC lines.
 //!
-//! The seed decides everything: what the clients do, how their bytes are split up, in which order
-//! the shards' entries reach the workers, when a process dies and what its disk then holds, and
-//! what happens to commands on their way to the store and to the replies. The invariants of logs
-//! and shards are checked during the run and at its end. The same seed gives the same run.
+//! The seed determines the whole run, so the same seed always produces the same run. It decides:
 //!
-//! Of every eight seeds, two run a room of a single node on its own disk and two a room of three to
-//! eight nodes that replicate the log with Raft. The other four run one to four nodes over a
-//! modelled store; in one of them the store may lose its last commands when it restarts.
+//! - what the clients do, and how their bytes are fragmented;
+//! - the order in which the shards' entries reach the workers;
+//! - when a process crashes, and what its disk contains afterwards;
+//! - what happens to commands and replies in transit to and from the store.
 //!
-//! A run has random faults, then heals and must settle. A replicated room may first meet one of the
-//! `incidents`, and before it heals a majority must make `progress` while the rest stays broken. Any
-//! room may have a `quiet` period. Its `history` is audited throughout.
+//! The invariants of logs and shards are checked during the run and at its end.
 //!
-//! # Faults that it does not find
+//! Of every eight seeds, two simulate a single node with a local disk, and two simulate three to eight nodes
+//! that replicate the log with Raft. The other four simulate one to four nodes on a model of a shared store.
+//! In one of those four, the store may lose its latest commands when it restarts.
 //!
-//! - A log that ends in a later term than a received snapshot, but at an earlier index. That takes
-//!   three leaders in a certain order, a snapshot before the third has written, and a crash just after
-//!   its arrival. `raft/tests/raft/data_dir_recovery.rs` builds such a disk.
-//! - A snapshot that is too large for its timeouts: states have kilobytes here, and the time of a disk
-//!   operation does not depend on its size. `raft/tests/raft/snapshot_transfer.rs` has one of 100 MB.
-//! - A room that is merely slow, or changes its leaders often: only ten seconds without a write count.
-//! - Wrong dates of messages. History must survive any clock, but nothing says which one is right.
-//! - Erased text that stays on the disk of a single node, and a slow read of history: reads take no time here.
-//! - Faults in the crates of the stores. The model replaces them, so a stuck reader tests only the
-//!   shared log and the sessions.
+//! A run injects random faults, then removes them, after which the room must settle. A replicated room may
+//! first go through a scripted failure scenario (`incidents`). Before its faults are removed, a majority of
+//! its nodes must commit writes while the rest stay broken (`progress`). Any room may have a period without
+//! client traffic (`quiet_period`). Message history is audited throughout the run (`history`).
 //!
-//! Two faults are left out because the room does not survive them: an old disk whose node reaches
-//! nobody who knows what it forgot, and a backup from before the last start with a clock that is behind.
+//! # Bugs that the simulation does not find
 //!
-//! `cargo run -p chat-simulation -- --seeds 10000` runs that many seeds. Without arguments, the
-//! program lists its options, among them the replay of one seed and the mutation tests.
+//! - A log that ends in a later term than a received snapshot, but at an earlier index. This requires three
+//!   leaders in a specific order, a snapshot before the third leader has written, and a crash just after the
+//!   snapshot arrives. `raft/tests/raft/data_dir_recovery.rs` builds such a disk.
+//! - A snapshot that is too large for its timeouts. Simulated states are only kilobytes in size, and the
+//!   duration of a disk operation does not depend on its size. `raft/tests/raft/snapshot_transfer.rs` tests a
+//!   snapshot of 100 MB.
+//! - A room that is merely slow, or changes leaders often. Only ten seconds without a write count as a
+//!   violation.
+//! - Wrong message timestamps. History must survive any clock error, but no clock is defined as correct.
+//! - Erased text that remains on the disk of a single node.
+//! - Slow history reads. Simulated reads take no time.
+//! - Bugs in the store crates. The model replaces those crates, so a stuck reader tests only the shared log
+//!   and the sessions.
+//!
+//! Two faults are not injected, because the room does not survive them:
+//!
+//! - A node starts from an outdated disk and cannot reach any peer that knows which entries it lost.
+//! - A backup from before the node's last start is restored on a host whose clock is behind.
+//!
+//! `cargo run -p chat-simulation -- --seeds 10000` runs 10,000 seeds. Without arguments, the binary lists its
+//! options, which include replaying one seed and running the mutation tests.
 
 mod backup;
 mod client;
@@ -76,27 +85,28 @@ pub use plan::RoomKind;
 pub use violation::{Checker, Violation};
 use world::World;
 
-/// Result of a run.
+/// The result of simulating one seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     pub seed: u64,
     pub room: RoomKind,
-    /// Hash of everything that happened.
+    /// Hash of the run's event trace. Identical runs have the same hash.
     pub trace: u64,
     pub counts: Counts,
     pub violation: Option<Violation>,
 }
 
-/// Runs one seed. `print` shows everything that happens.
-pub fn run(seed: u64, print: bool) -> Report {
-    let room = RoomKind::of(seed);
-    let mut world = World::new(seed, room, print);
+/// Runs the simulation for one seed. If `print_trace` is set, prints every event to stdout.
+pub fn run(seed: u64, print_trace: bool) -> Report {
+    let room = RoomKind::from_seed(seed);
+    let mut world = World::new(seed, room, print_trace);
     panics::record();
     let result = catch_unwind(AssertUnwindSafe(|| world.run()));
-    // Other violations may be consequences of a panic.
+    // A panic takes precedence, because any other violation may be a consequence of it.
     let violation = panics::check().err().or_else(|| result.ok()?.err());
     if let node::LogBackend::Store(store) = &world.backend {
-        (world.counts.hints, world.counts.hint_timeouts) = (store.hints.received, store.hints.timeouts);
+        world.counts.hints = store.hints.received;
+        world.counts.hint_timeouts = store.hints.timeouts;
     }
     Report { seed, room, trace: world.env.trace.digest(), counts: world.counts, violation }
 }

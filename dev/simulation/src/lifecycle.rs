@@ -1,4 +1,4 @@
-//! How the processes of a room's nodes start and end.
+//! Starting, draining and crashing the simulated node processes.
 
 use chat_log::disk::memory::Loss;
 
@@ -12,13 +12,13 @@ use crate::{
     world::{Activity, World},
 };
 
-/// A draining node ends after this time at the latest.
+/// Maximum time that a node may spend draining before it is stopped.
 const DRAIN_MS: u64 = 5_000;
 
 impl World {
     pub(crate) fn boot(&mut self, slot: usize) -> Result<(), Violation> {
         if let LogBackend::Disk(host) = &mut self.backend {
-            // On a full disk the node starts again and again with the same data.
+            // Corrupt a full disk less often, because the node restarts repeatedly with the same data.
             let rarity = if host.faulty_disk.is_full() { 200 } else { 4 };
             if self.env.rng.below(rarity) < self.plan.faults.corrupt_disk {
                 let refused = try_corruption(&self.plan, &mut self.env, &host.faulty_disk, &self.reference)?;
@@ -36,10 +36,10 @@ impl World {
         {
             return cluster.start(slot, &self.plan, &mut self.env);
         }
-        let program = self.node_slots[slot].program.maybe_upgraded(&mut self.env.rng);
-        self.node_slots[slot].program = program;
+        let version = self.node_slots[slot].program.maybe_upgraded(&mut self.env.rng);
+        self.node_slots[slot].program = version;
         let booted =
-            Node::boot(slot, program, &self.plan, &mut self.env, &mut self.backend, &mut self.reference);
+            Node::boot(slot, version, &self.plan, &mut self.env, &mut self.backend, &mut self.reference);
         match booted {
             Ok(node) => {
                 self.node_slots[slot].node = Some(node);
@@ -49,7 +49,8 @@ impl World {
         }
     }
 
-    /// Runs the event loops of a room over a store up to the present time, and handles those that have ended.
+    /// Runs each node's shared-store log up to the current simulated time, and handles nodes that have
+    /// exited.
     pub(crate) fn run_store_logs(&mut self) -> Result<(), Violation> {
         for slot in 0..self.node_slots.len() {
             let node_slot = &mut self.node_slots[slot];
@@ -71,8 +72,8 @@ impl World {
         Ok(())
     }
 
-    /// Runs the processes of a replicated room up to the present time, and handles those that have
-    /// ended.
+    /// Runs each node's Raft process up to the current simulated time, and handles processes that have
+    /// exited.
     pub(crate) fn run_nodes(&mut self) -> Result<(), Violation> {
         let LogBackend::Nodes(cluster) = &mut self.backend else { return Ok(()) };
         let now = self.env.now_ms();
@@ -127,7 +128,8 @@ impl World {
         Ok(())
     }
 
-    /// Kills a process. Everything in its memory is lost.
+    /// Kills the node in `slot`, discarding its in-memory state. `loss` determines which unflushed disk
+    /// writes are lost.
     pub(crate) fn crash(&mut self, slot: usize, loss: Loss) {
         self.env.note(format_args!("crash of node {slot}: {loss:?}"));
         self.counts.crashes += 1;
@@ -146,17 +148,17 @@ impl World {
         }
         match &mut self.backend {
             LogBackend::Disk(_) if self.activity == Activity::Faults => {}
-            // No fault frees a full disk now, so the next start would fail like this one.
+            // Delay the restart. With fault injection off, nothing frees a full disk, so the next start would
+            // fail in the same way.
             LogBackend::Disk(_) => node_slot.boots_at_ms = self.env.now_ms() + 1_000,
             LogBackend::Store(store) => {
                 node_slot.boots_at_ms = self.env.now_ms() + self.env.rng.below(8_000);
                 store.abandon(slot, &mut self.env.rng);
             }
             LogBackend::Nodes(cluster) => {
-                // A node that is back at once may vote again in the term in which it has already
-                // voted.
-                let away = *self.env.rng.pick(&[300, 8_000]);
-                node_slot.boots_at_ms = self.env.now_ms() + self.env.rng.below(away);
+                // A quick restart tests whether the node votes twice in the same term.
+                let max_downtime_ms = *self.env.rng.pick(&[300, 8_000]);
+                node_slot.boots_at_ms = self.env.now_ms() + self.env.rng.below(max_downtime_ms);
                 cluster.end(slot);
             }
         }
@@ -171,7 +173,7 @@ impl World {
         }
     }
 
-    /// Ends a node that has drained.
+    /// Requests a graceful shutdown of a node that has finished draining.
     pub(crate) fn end(&mut self, slot: usize) {
         if let Some(handle) = self.node_slots[slot].node.as_mut().and_then(|node| node.log.handle()) {
             handle.stop();
@@ -180,7 +182,7 @@ impl World {
 
     pub(crate) fn drain(&mut self, slot: usize) {
         let node_slot = &mut self.node_slots[slot];
-        // A node that is still starting stops as well.
+        // A node that is still starting can be drained too.
         if let Some(node) = node_slot.node.as_mut().filter(|node| node.may_drain()) {
             node.drain(self.env.now());
             node_slot.ends_at_ms = self.env.now_ms() + DRAIN_MS;

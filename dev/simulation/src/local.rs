@@ -1,4 +1,4 @@
-//! The log of a single node, on its host's disk.
+//! The log of a single-node room, which is stored on the node's local disk.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -36,7 +36,8 @@ use crate::{
 const PROBE_MS: u64 = 1_000;
 pub(crate) const LINEAGE: Lineage = Lineage(1);
 
-/// A host, and the requests that were being committed on it when the process ended.
+/// The state of a single node's host that survives a crash: its disk, its backup, and the requests that were
+/// being committed.
 #[derive(Default)]
 pub(crate) struct LocalHost {
     pub(crate) faulty_disk: FaultyDisk,
@@ -46,7 +47,7 @@ pub(crate) struct LocalHost {
 
 pub(crate) struct LocalNodeLog {
     committer: Committer,
-    /// Requests that wait for the log.
+    /// Requests that are waiting to be committed.
     queue: VecDeque<PendingRequest>,
     pub(crate) snapshot_writer: SnapshotWriter,
     next_probe_ms: u64,
@@ -59,11 +60,11 @@ pub(crate) enum LocalWork {
     Trim,
 }
 
-/// Result of opening the log.
+/// A newly opened local log, together with the snapshots and entries recovered from disk.
 pub(crate) struct OpenedLog {
     pub(crate) log: LocalNodeLog,
     pub(crate) member: MemberId,
-    pub(crate) latest: RecoveryPoint,
+    pub(crate) recovery_point: RecoveryPoint,
     pub(crate) entries: Vec<(ShardId, Arc<Entry>)>,
 }
 
@@ -75,18 +76,18 @@ impl LocalNodeLog {
         reference: &mut ReferenceReplica,
     ) -> Result<OpenedLog, Stop> {
         let faulty_disk = &host.faulty_disk;
-        let opening = |error: &OpenError| match error {
-            // A full disk: the node starts again and again until there is space.
+        let to_stop = |error: &OpenError| match error {
+            // On a full disk, the node restarts repeatedly until space is freed.
             OpenError::Wal(WalError::NoSpace { .. }) if faulty_disk.is_full() => Stop::Fault,
             error => failing(faulty_disk, &error.to_string()),
         };
         let (mut log, mut recovered) =
-            LocalLog::open(faulty_disk.disk(), &options(plan)).map_err(|error| opening(&error))?;
+            LocalLog::open(faulty_disk.disk(), &options(plan)).map_err(|error| to_stop(&error))?;
         env.note(format_args!("opened: {:?}", recovered.report));
-        let latest = RecoveryPoint::new(&mut recovered, log.snapshots().clone());
+        let recovery_point = RecoveryPoint::new(&mut recovered, log.snapshots().clone());
         let mut entries: Vec<_> =
-            recovered.entries.collect::<Result<_, _>>().map_err(|error| opening(&error))?;
-        check_recovered(reference, &latest, &entries, &host.in_flight)?;
+            recovered.entries.collect::<Result<_, _>>().map_err(|error| to_stop(&error))?;
+        check_recovered(reference, &recovery_point, &entries, &host.in_flight)?;
         let begun = log.begin_lineages(env.now().unix_ms).map_err(|error| match error {
             CommitError::Full if faulty_disk.is_full() => Stop::Fault,
             error => failing(faulty_disk, &error.to_string()),
@@ -96,8 +97,11 @@ impl LocalNodeLog {
         }
         entries.extend(begun);
         let member = log.identity().member;
-        let history =
-            NodeHistory::open(Arc::new(log.snapshots().clone()), &latest, Arc::new(chat_history::NoReplicas));
+        let history = NodeHistory::open(
+            Arc::new(log.snapshots().clone()),
+            &recovery_point,
+            Arc::new(chat_history::NoReplicas),
+        );
         let history = history.map_err(|error| failing(faulty_disk, &error.to_string()))?;
         let snapshot_writer = SnapshotWriter::new(history, log.snapshots().clone());
         let log = Self {
@@ -106,7 +110,7 @@ impl LocalNodeLog {
             snapshot_writer,
             next_probe_ms: 0,
         };
-        Ok(OpenedLog { log, member, latest, entries })
+        Ok(OpenedLog { log, member, recovery_point, entries })
     }
 
     pub(crate) fn set_incarnation(&mut self, incarnation: chat_state::ids::Incarnation) {
@@ -129,7 +133,7 @@ impl LocalNodeLog {
         }
     }
 
-    /// Queues the requests of a worker, shard by shard in random order.
+    /// Queues a worker's requests for commit, visiting the shards in random order.
     pub(crate) fn take(
         &mut self,
         worker: usize,
@@ -185,9 +189,9 @@ impl LocalNodeLog {
         let requests: Vec<PendingRequest> = self.queue.drain(..wanted.min(self.queue.len())).collect();
         host.in_flight.clone_from(&requests);
         let count = requests.len();
-        let turn = self.committer.commit(requests, env.now().unix_ms);
+        let result = self.committer.commit(requests, env.now().unix_ms);
         let CommitResult { committed, refused, read_only } =
-            turn.map_err(|error| failing(&host.faulty_disk, &error.to_string()))?;
+            result.map_err(|error| failing(&host.faulty_disk, &error.to_string()))?;
         host.in_flight.clear();
         env.note(format_args!("commit of {count}, {} refused", refused.len()));
         announce(sim_workers, read_only);
@@ -209,7 +213,8 @@ impl LocalNodeLog {
 }
 
 impl LocalHost {
-    /// Notes that the log was opened: what was being committed has been recovered or is lost.
+    /// Clears the in-flight requests and the backup after the log was opened. By then, each in-flight request
+    /// has been either recovered or lost.
     pub(crate) fn started(&mut self) {
         self.in_flight.clear();
         self.backup = None;

@@ -1,4 +1,4 @@
-//! The calls of workers and background jobs to the real log, whether a store or the nodes themselves hold it.
+//! The interface through which simulated workers and background jobs use a shared-store log or a Raft log.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -24,17 +24,17 @@ pub(crate) struct LogHandle {
     log: Arc<dyn Log>,
     pub(crate) history: NodeHistory,
     saving: BTreeMap<ShardId, oneshot::Receiver<Result<Snapshot, SnapshotError>>>,
-    /// Number of snapshots that were written.
+    /// Number of snapshots saved successfully.
     pub(crate) saved: u64,
 }
 
-/// The options of a log, with the sizes of the plan.
+/// Returns `defaults` with the batch, buffer and snapshot sizes taken from `plan`.
 pub(crate) fn options_of(plan: &Plan, defaults: &SharedOptions) -> SharedOptions {
     SharedOptions {
         append_bytes: plan.append_bytes,
         subscriber_buffer_bytes: plan.subscriber_buffer_bytes,
         snapshot_bytes: plan.snapshot_bytes,
-        // Simulated rooms are slow.
+        // Simulated rooms have little traffic.
         busy_reads: 1,
         ..defaults.clone()
     }
@@ -63,18 +63,20 @@ impl LogHandle {
 
     pub(crate) fn take(&self, worker: &Worker, from: SubscriberId, waiting: BTreeMap<ShardId, Vec<Request>>) {
         for (shard, requests) in waiting {
-            // The log refuses requests only when the process ends.
+            // The log only rejects requests when the process is exiting.
             let _ = self.log.append_with_hint(from, shard, requests, &|requests| worker.hint_for(requests));
         }
     }
 
-    /// Asks for an orderly stop. The process ends by itself when everything is done.
+    /// Requests a graceful shutdown of the log. The process exits once all pending work is done.
     pub(crate) fn stop(&self) {
         self.log.stop();
     }
 
-    /// Saves a snapshot of a worker's replica. Like the real writer, it waits for each answer, which says what the
-    /// next snapshot can build on.
+    /// Starts saving a snapshot of `shard` from the worker's replica, unless a save is already in progress.
+    ///
+    /// Like the real snapshot writer, this allows one save per shard at a time, because the next snapshot
+    /// builds on the result.
     pub(crate) fn save(&mut self, worker: &Worker, shard: ShardId) {
         if !self.saving.contains_key(&shard)
             && let Some(new) = self.history.prepare(worker, shard)
@@ -83,12 +85,12 @@ impl LogHandle {
         }
     }
 
-    /// Collects the results of saving snapshots.
+    /// Processes the results of finished snapshot saves. Returns a violation if a save found damaged data.
     pub(crate) fn settle(&mut self, env: &mut Env) -> Result<(), Violation> {
-        for (shard, mut answer) in std::mem::take(&mut self.saving) {
-            let result = match answer.try_recv() {
+        for (shard, mut receiver) in std::mem::take(&mut self.saving) {
+            let result = match receiver.try_recv() {
                 Err(oneshot::error::TryRecvError::Empty) => {
-                    self.saving.insert(shard, answer);
+                    self.saving.insert(shard, receiver);
                     continue;
                 }
                 result => result.unwrap_or(Err(SnapshotError::Stopped)),

@@ -5,13 +5,14 @@ use std::{collections::BTreeMap, process::ExitCode};
 use chat_simulation::{Counts, Report, RoomKind, run};
 
 const USAGE: &str = "usage:
-  chat-simulation --seed N [--trace]     run one seed; --trace prints everything that happens
+  chat-simulation --seed N [--trace]     run one seed; --trace prints every event
   chat-simulation --seeds COUNT [--from N] [--only alone|replicated|split|shared|lossy]
-                                         run COUNT seeds, starting at N (default: 0). Of every eight rooms
-                                         two have one node (alone), two have several nodes that replicate
-                                         the log (replicated; every fourth of them is split), three have
-                                         several nodes over a store (shared), one has several nodes over a
-                                         store that loses commands (lossy)
+                                         run COUNT seeds, starting at N (default: 0); --only selects a room kind:
+                                           alone       a single node (2 of 8 seeds)
+                                           replicated  nodes that replicate the log with Raft (1.5 of 8)
+                                           split       replicated, with split history (0.5 of 8)
+                                           shared      nodes on a shared store (3 of 8)
+                                           lossy       nodes on a shared store that loses commands (1 of 8)
   chat-simulation --mutations [WORDS]    reintroduce each known bug, or only those whose name contains WORDS,
                                          and print the seed that catches it (needs feature `mutations`)";
 
@@ -33,9 +34,9 @@ fn main() -> ExitCode {
         ["--seeds", count] => run_many(count, "0", only),
         ["--seeds", count, "--from", from] => run_many(count, from, only),
         #[cfg(feature = "mutations")]
-        ["--mutations"] => mutations(""),
+        ["--mutations"] => run_mutations(""),
         #[cfg(feature = "mutations")]
-        ["--mutations", words] => mutations(words),
+        ["--mutations", words] => run_mutations(words),
         _ => {
             eprintln!("{USAGE}");
             ExitCode::from(2)
@@ -44,7 +45,7 @@ fn main() -> ExitCode {
 }
 
 #[cfg(feature = "mutations")]
-fn mutations(words: &str) -> ExitCode {
+fn run_mutations(words: &str) -> ExitCode {
     use chat_simulation::mutations::{ALL, SEEDS};
 
     std::panic::set_hook(Box::new(|_| {}));
@@ -68,7 +69,7 @@ fn mutations(words: &str) -> ExitCode {
 
 fn run_one(seed: &str, trace: bool) -> ExitCode {
     let Ok(seed) = seed.parse() else {
-        eprintln!("invalid seed {seed:?}: give a whole number");
+        eprintln!("invalid seed {seed:?}: expected a non-negative integer");
         return ExitCode::from(2);
     };
     let report = run(seed, trace);
@@ -84,7 +85,7 @@ fn run_many(count: &str, from: &str, only: Option<RoomKind>) -> ExitCode {
     std::panic::set_hook(Box::new(|_| {}));
     let mut failed = 0;
     let mut rooms: BTreeMap<&str, (u64, Counts)> = BTreeMap::new();
-    let wanted = |seed: &u64| only.is_none_or(|room| RoomKind::of(*seed) == room);
+    let wanted = |seed: &u64| only.is_none_or(|room| RoomKind::from_seed(*seed) == room);
     for seed in (from..).filter(wanted).take(usize::try_from(count).unwrap_or(usize::MAX)) {
         let report = run(seed, false);
         let (runs, counts) = rooms.entry(report.room.name()).or_default();

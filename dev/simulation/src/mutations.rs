@@ -1,14 +1,14 @@
-//! Mutation tests: known bugs are reintroduced one by one, and each must be caught. This proves
-//! that the checkers can fail.
+//! Mutation tests, which reintroduce known bugs one at a time. Each bug must be caught, which proves that the
+//! checkers can fail.
 
 use chat_state::known_bugs::{Mutation, activate};
 
 use crate::{Report, plan::RoomKind, run};
 
-/// Runs of a kind of room within which each mutation must be caught.
+/// Maximum number of seeds within which a mutation must be caught, for each kind of room.
 pub const SEEDS: usize = 200;
 
-/// A known bug, and the kinds of room in which it shows. It must be caught in each of them.
+/// A known bug that can be reintroduced, with the kinds of room in which the simulation must catch it.
 #[derive(Clone, Copy, Debug)]
 pub struct KnownMutation {
     pub name: &'static str,
@@ -20,20 +20,20 @@ const fn known(name: &'static str, mutation: Mutation, rooms: &'static [RoomKind
     KnownMutation { name, mutation, rooms }
 }
 
-const EVERY: &[RoomKind] = &[RoomKind::SingleNode, RoomKind::Replicated, RoomKind::Shared];
+const MAIN_ROOM_KINDS: &[RoomKind] = &[RoomKind::SingleNode, RoomKind::Replicated, RoomKind::Shared];
 
 pub const ALL: &[KnownMutation] = &[
     known("ack before fsync", Mutation::AckBeforeFsync, &[RoomKind::SingleNode, RoomKind::Replicated]),
     known("ack at accept", Mutation::AckAtAccept, &[RoomKind::SingleNode]),
     known("tail cut on any CRC error", Mutation::TailCutOnAnyError, &[RoomKind::SingleNode]),
-    known("deduplication table not in the snapshot", Mutation::DeduplicationNotInSnapshot, EVERY),
-    known("resume off by one", Mutation::ResumeOffByOne, EVERY),
-    known("delivery before dir_at", Mutation::DeliveryBeforeDirectory, EVERY),
-    known("a read does not wait for earlier commands", Mutation::ReadWithoutBarrier, EVERY),
+    known("deduplication table not in the snapshot", Mutation::DeduplicationNotInSnapshot, MAIN_ROOM_KINDS),
+    known("resume off by one", Mutation::ResumeOffByOne, MAIN_ROOM_KINDS),
+    known("delivery before dir_at", Mutation::DeliveryBeforeDirectory, MAIN_ROOM_KINDS),
+    known("a read does not wait for earlier commands", Mutation::ReadWithoutBarrier, MAIN_ROOM_KINDS),
     known("a forgotten user rejoins", Mutation::ForgottenRejoins, &[RoomKind::SingleNode]),
-    known("a stale expiry is applied", Mutation::StaleExpiry, EVERY),
-    known("a node-local setting is read in apply", Mutation::NodeLocalSetting, EVERY),
-    known("a clock that jumps is believed", Mutation::JumpBelieved, EVERY),
+    known("a stale expiry is applied", Mutation::StaleExpiry, MAIN_ROOM_KINDS),
+    known("a node-local setting is read in apply", Mutation::NodeLocalSetting, MAIN_ROOM_KINDS),
+    known("a clock that jumps is believed", Mutation::JumpBelieved, MAIN_ROOM_KINDS),
     known("a retry overtakes its predecessor", Mutation::RetryOvertakes, &[RoomKind::Shared]),
     known("a node does not notice that the store lost entries", Mutation::LossUnnoticed, &[RoomKind::Lossy]),
     known("clients are not told that the store lost entries", Mutation::LossUnreported, &[RoomKind::Lossy]),
@@ -72,8 +72,8 @@ pub const ALL: &[KnownMutation] = &[
         Mutation::TailDroppedEarly,
         &[RoomKind::Shared],
     ),
-    known("a compaction loses the last message of a segment", Mutation::CompactionLosesLast, EVERY),
-    known("a read error is taken for the end of history", Mutation::ReadErrorEndsPage, EVERY),
+    known("a compaction loses the last message of a segment", Mutation::CompactionLosesLast, MAIN_ROOM_KINDS),
+    known("a read error is taken for the end of history", Mutation::ReadErrorEndsPage, MAIN_ROOM_KINDS),
     known(
         "a snapshot lists the segments of an old catalog",
         Mutation::StaleCatalogSaved,
@@ -101,7 +101,8 @@ pub const ALL: &[KnownMutation] = &[
     known("a restarted store continues with the same lineage", Mutation::LineageReused, &[RoomKind::Lossy]),
 ];
 
-/// Bugs that make a crowd that returns a lasting storm. [`crate::crowd::check`] must find them.
+/// Known bugs that turn a mass reconnect into a lasting reconnection storm. [`crate::crowd::check`] must
+/// detect each of them.
 pub const STORMS: [(&str, Mutation); 4] = [
     ("connected clients are moved while a crowd connects", Mutation::CrowdIsMoved),
     ("a resume reads everything", Mutation::ReplayReadsAll),
@@ -110,22 +111,23 @@ pub const STORMS: [(&str, Mutation); 4] = [
 ];
 
 impl KnownMutation {
-    /// For each kind of room in which the bug shows: its name, and the first run that catches the
-    /// bug.
+    /// Searches for a seed that catches the bug in each kind of room that the bug affects.
+    ///
+    /// Yields the name of the room kind and the report of the first failing run, or `None` if no run failed.
     pub fn first_catches(&self) -> impl Iterator<Item = (&'static str, Option<Report>)> + '_ {
-        self.rooms.iter().map(|room| (room.name(), self.first_in(*room)))
+        self.rooms.iter().map(|room| (room.name(), self.first_failing_run(*room)))
     }
 
-    fn first_in(&self, room: RoomKind) -> Option<Report> {
+    fn first_failing_run(&self, room: RoomKind) -> Option<Report> {
         (0..)
-            .filter(|seed| RoomKind::of(*seed) == room)
+            .filter(|seed| RoomKind::from_seed(*seed) == room)
             .take(SEEDS)
             .map(|seed| run_with(self.mutation, seed))
             .find(|report| report.violation.is_some())
     }
 }
 
-/// The effect of a bug on the crowd.
+/// Runs the reconnection storm check with `mutation` enabled. An error means that the bug was detected.
 pub fn storm_with(mutation: Mutation) -> Result<(), String> {
     activate(Some(mutation));
     let checked = crate::crowd::check();

@@ -1,4 +1,4 @@
-//! A running node process: the real workers and background jobs on the node's log.
+//! A simulated chat node process, which runs the real workers and background jobs on the node's log.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -29,17 +29,19 @@ use crate::{
 };
 
 const BACKGROUND_JOBS_MS: u64 = 1_000;
-/// From this many waiting entries on, a worker may take more than one in a step.
+/// A worker may apply one extra entry per simulation step for every this many entries in its backlog.
 const MANY: usize = 4;
 
-/// Reason for which a process ends without a request.
+/// The reason why a node process stopped without being asked to.
 pub(crate) enum Stop {
-    /// A fault of the host. The process starts again.
+    /// An injected fault on the host stopped the process. The node is restarted.
     Fault,
-    /// The node decided to end, for this reason. It starts again.
+    /// The node exited on its own, with the given reason. The node is restarted.
     Ended(String),
-    /// The log holds entries that the program does not know. A newer program starts in its place.
+    /// The node's binary is too old for the log's feature level. The node is restarted with the current
+    /// version.
     Outdated,
+    /// An invariant was violated, which fails the simulation run.
     Broken(Violation),
 }
 
@@ -49,16 +51,17 @@ impl From<Violation> for Stop {
     }
 }
 
-/// Place where the room keeps its log.
+/// The storage backend that holds the room's log.
 pub(crate) enum LogBackend {
     Disk(Box<LocalHost>),
     Store(Box<Store>),
-    /// The nodes themselves replicate it.
+    /// The nodes replicate the log among themselves with Raft.
     Nodes(Box<Cluster>),
 }
 
 impl LogBackend {
-    /// A node that cannot read its history ends. That is right only after a fault.
+    /// Classifies a failure to read message history, which stops the node. The failure is a violation unless
+    /// an injected fault explains it.
     fn unreadable(&self, error: &HistoryError) -> Stop {
         match self {
             Self::Disk(host) if host.faulty_disk.excuses_failure() => Stop::Fault,
@@ -69,7 +72,7 @@ impl LogBackend {
     }
 }
 
-/// A node's access to its log.
+/// A node's handle to the room's log, with one variant per storage backend.
 pub(crate) enum NodeLog {
     Local(Box<LocalNodeLog>),
     Store(Box<StoreNodeLog>),
@@ -85,7 +88,8 @@ impl NodeLog {
         }
     }
 
-    /// `None` for a single node, whose log has no event loop here.
+    /// Returns the handle of a shared-store or Raft log. Returns `None` for a local log, which the simulation
+    /// drives without an event loop.
     pub(crate) fn handle(&mut self) -> Option<&mut LogHandle> {
         match self {
             Self::Local(_) => None,
@@ -97,28 +101,29 @@ impl NodeLog {
 
 pub(crate) struct Node {
     slot: usize,
-    program: Program,
+    version: Program,
     pub(crate) sim_workers: Vec<SimWorker>,
     pub(crate) log: NodeLog,
     background_jobs: BackgroundJobs,
     incarnation: Option<Incarnation>,
-    /// End of each shard when the process started. A single node serves no client before every
-    /// worker has got there.
+    /// Last log index of each shard when the process started. A node with a local log accepts no clients
+    /// until every worker has reached these indexes.
     log_ends_at_start: BTreeMap<ShardId, Index>,
-    /// The node has caught up and accepts clients.
+    /// Whether the node has caught up with the log and is ready to accept clients.
     settled: bool,
     pub(crate) draining: bool,
-    /// The node applied entries that the store has lost. It has to notice that, and to end.
+    /// Whether the node has read log entries that the store has since lost. The node must detect this and
+    /// exit.
     pub(crate) has_lost_entries: bool,
     next_background_jobs_ms: u64,
 }
 
-/// A step that the node can take next.
+/// A unit of work that a node can perform in one simulation step.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Work {
     Local(LocalWork),
     Shared(SharedWork),
-    /// Receives the log's next delivery to a worker.
+    /// Moves the next delivery from the log subscription into the worker's inbox.
     ReceiveDelivery {
         worker: usize,
     },
@@ -139,41 +144,41 @@ pub(crate) enum Work {
 }
 
 impl Node {
-    /// Starts the process from what its log holds.
+    /// Starts a node process and restores its state from the log.
     pub(crate) fn boot(
         slot: usize,
-        program: Program,
+        version: Program,
         plan: &Plan,
         env: &mut Env,
         backend: &mut LogBackend,
         reference: &mut ReferenceReplica,
     ) -> Result<Self, Stop> {
         let nonce = env.rng.next();
-        let (mut log, member, latest, entries) = match backend {
+        let (mut log, member, recovery_point, entries) = match backend {
             LogBackend::Disk(host) => {
-                let OpenedLog { log, member, latest, entries } =
+                let OpenedLog { log, member, recovery_point, entries } =
                     LocalNodeLog::open(plan, env, host, reference)?;
                 host.started();
-                (NodeLog::Local(Box::new(log)), member, latest, entries)
+                (NodeLog::Local(Box::new(log)), member, recovery_point, entries)
             }
             LogBackend::Store(store) => {
-                let (store_log, latest) = StoreNodeLog::open(slot, plan, env, store, reference)?;
-                (NodeLog::Store(Box::new(store_log)), MemberId(env.rng.next()), latest, Vec::new())
+                let (store_log, recovery_point) = StoreNodeLog::open(slot, plan, env, store, reference)?;
+                (NodeLog::Store(Box::new(store_log)), MemberId(env.rng.next()), recovery_point, Vec::new())
             }
             LogBackend::Nodes(cluster) => {
-                let (raft_log, member, latest) = RaftNodeLog::open(slot, plan, cluster)?;
-                (NodeLog::Raft(Box::new(raft_log)), member, latest, Vec::new())
+                let (raft_log, member, recovery_point) = RaftNodeLog::open(slot, plan, cluster)?;
+                (NodeLog::Raft(Box::new(raft_log)), member, recovery_point, Vec::new())
             }
         };
         let segments = Arc::clone(&log.history().store);
         let mut sim_workers = Vec::new();
         for number in 0..plan.workers {
-            let worker = worker(number, nonce, plan, env, &latest, reference)?;
-            program.check_supports(&worker)?;
+            let worker = worker(number, nonce, plan, env, &recovery_point, reference)?;
+            version.check_supports(&worker)?;
             let subscriber = match (&log, &*backend) {
-                (NodeLog::Store(store_log), _) => Some(store_log.subscribe(&latest, reference)?),
+                (NodeLog::Store(store_log), _) => Some(store_log.subscribe(&recovery_point, reference)?),
                 (NodeLog::Raft(raft_log), LogBackend::Nodes(cluster)) => {
-                    Some(raft_log.subscribe(latest.follow_from(), cluster)?)
+                    Some(raft_log.subscribe(recovery_point.follow_from(), cluster)?)
                 }
                 _ => None,
             };
@@ -184,18 +189,17 @@ impl Node {
             sim_workers.push(sim_worker);
         }
         let mut settings = settings(plan);
-        // The first settings of a shard lower nothing.
-        let has_begun = reference.channels.iter().all(|shard| shard.settings().revision > 0);
-        if plan.has_bad_merges
-            && has_begun
-            && reference.lowest_level() >= deletions::SINCE
-            && nonce.is_multiple_of(3)
-        {
-            (settings.history_max_messages, settings.history_max_age_ms) = (1, 1_000);
+        // Wait until every shard has settings, because a shard's first settings do not count as lowering a
+        // limit.
+        let has_settings = reference.channels.iter().all(|shard| shard.settings().revision > 0);
+        let has_grace_periods = has_settings && reference.lowest_level() >= deletions::SINCE;
+        if plan.has_bad_merges && has_grace_periods && nonce.is_multiple_of(3) {
+            settings.history_max_messages = 1;
+            settings.history_max_age_ms = 1_000;
         }
         let mut background_jobs = BackgroundJobs::new(member, nonce, settings, SettingsRevision::Automatic)
-            .with_max_level(program.level);
-        // The nodes have different memory limits, in runs whose clients expect gaps anyway.
+            .with_max_level(version.level);
+        // Give the nodes different memory limits, but only in runs whose clients expect gaps anyway.
         if plan.resume_window_ms <= 2_000 && nonce.is_multiple_of(2) {
             background_jobs = background_jobs.with_replay_budget(ReplayBudget(60));
         }
@@ -209,7 +213,7 @@ impl Node {
         }
         let mut node = Self {
             slot,
-            program,
+            version,
             sim_workers,
             log,
             background_jobs,
@@ -224,7 +228,7 @@ impl Node {
         Ok(node)
     }
 
-    /// The node reloads a file with these limits on history.
+    /// Simulates a configuration reload that sets the given history retention limits.
     pub(crate) fn limit_history(&mut self, plan: &Plan, history_max_messages: u32, history_max_age_ms: u64) {
         let settings = Settings { history_max_messages, history_max_age_ms, ..settings(plan) };
         self.background_jobs.set_settings(settings, SettingsRevision::Automatic);
@@ -242,9 +246,9 @@ impl Node {
         !self.draining && !self.has_lost_entries
     }
 
-    /// Whether the node has settled and nothing is in flight between the workers and the log.
+    /// Returns whether the node is ready and has nothing in flight between its workers and the log.
     pub(crate) fn is_quiet(&self, backend: &LogBackend, reference: &ReferenceReplica) -> bool {
-        let quiet = match (&self.log, backend) {
+        let is_log_idle = match (&self.log, backend) {
             (NodeLog::Local(log), _) => log.is_quiet(),
             (NodeLog::Store(store_log), LogBackend::Store(store)) => store_log.is_quiet(store),
             (NodeLog::Raft(raft_log), LogBackend::Nodes(cluster)) => {
@@ -252,15 +256,16 @@ impl Node {
             }
             _ => true,
         };
-        self.settled && quiet && self.sim_workers.iter().all(SimWorker::is_quiet)
+        self.settled && is_log_idle && self.sim_workers.iter().all(SimWorker::is_quiet)
     }
 
     pub(crate) fn incarnation(&self) -> Option<Incarnation> {
         self.incarnation
     }
 
-    /// Handles a loss of entries in the store; `reference` is what the log holds now. Returns
-    /// whether the node has read entries that are lost.
+    /// Records that the store has lost log entries, and returns whether this node had read any of them.
+    ///
+    /// `reference` must already reflect the log after the loss.
     pub(crate) fn handle_log_loss(&mut self, reference: &ReferenceReplica) -> bool {
         if let NodeLog::Store(store_log) = &self.log {
             self.has_lost_entries |= store_log.has_read_beyond(reference);
@@ -268,7 +273,7 @@ impl Node {
         self.has_lost_entries
     }
 
-    /// Stops accepting clients, and disconnects those that the node has.
+    /// Stops accepting new clients and starts disconnecting the connected clients.
     pub(crate) fn drain(&mut self, now: Now) {
         self.draining = true;
         for sim_worker in &mut self.sim_workers {
@@ -277,7 +282,8 @@ impl Node {
         }
     }
 
-    /// Adds every step that the node can take now, with its weight in the random choice.
+    /// Appends all work that the node can currently perform to `out`, each with its weight for the random
+    /// choice.
     pub(crate) fn possible(&self, now_ms: u64, backend: &LogBackend, out: &mut Vec<(u64, Work)>) {
         match (&self.log, backend) {
             (NodeLog::Local(log), _) => {
@@ -319,7 +325,7 @@ impl Node {
         }
     }
 
-    /// Earliest time at which a step becomes possible that is not possible now.
+    /// Returns the earliest future time at which more work becomes possible, or `u64::MAX` if there is none.
     pub(crate) fn next_due_ms(&self, now_ms: u64) -> u64 {
         let ticks = self
             .sim_workers
@@ -365,10 +371,10 @@ impl Node {
             Work::Deliver { worker, shard } => {
                 let waiting =
                     self.sim_workers[worker].inbox.get(&shard).map_or(0, std::collections::VecDeque::len);
-                // Takes several entries when many wait. A start would otherwise last as long as
-                // that many steps.
-                let most = 1 + waiting / MANY;
-                for _ in 0..env.rng.between(1, most as u64) {
+                // Apply several entries at once if the backlog is large. Otherwise, startup would take one
+                // step per entry.
+                let max_entries = 1 + waiting / MANY;
+                for _ in 0..env.rng.between(1, max_entries as u64) {
                     self.deliver(worker, shard, env, reference)?;
                 }
             }
@@ -434,7 +440,7 @@ impl Node {
                     self.slot, entry.index
                 ));
                 sim_worker.worker.committed(shard, &entry, now);
-                self.program.check_supports(&sim_worker.worker)?;
+                self.version.check_supports(&sim_worker.worker)?;
                 if !self.has_lost_entries {
                     reference.compare(
                         sim_worker.worker.directory(),
@@ -466,7 +472,7 @@ impl Node {
         if let Some(stop_reason) = sim_worker.worker.stop_reason() {
             return Err(Stop::Ended(format!("{stop_reason:?}")));
         }
-        // A busy worker does it later.
+        // Sometimes skip the replay, as a busy worker would postpone it.
         if env.rng.one_in(2) {
             sim_worker.worker.replay_missed(now, || false);
         }
@@ -519,10 +525,10 @@ fn worker(
     nonce: u64,
     plan: &Plan,
     env: &mut Env,
-    latest: &RecoveryPoint,
+    recovery_point: &RecoveryPoint,
     reference: &ReferenceReplica,
 ) -> Result<Worker, Violation> {
-    let RestoredState { directory, channels } = latest.restore().map_err(|error| {
+    let RestoredState { directory, channels } = recovery_point.restore().map_err(|error| {
         Violation::new(Checker::Recovery, format!("a snapshot cannot be restored: {error}"))
     })?;
     for shard in reference.shards() {

@@ -1,27 +1,27 @@
-//! Parameters of a run that the seed decides before it begins: the shape of the room, its clients,
-//! and the rates of the faults.
+//! The parameters of a simulation run, which are derived from the seed before it starts: the room's
+//! configuration, the clients and the fault rates.
 
 use contract::{config::ConnectionLimits, duration::Span};
 
 use crate::{incidents::Incident, rng::Rng};
 
-/// Kind of room that a run simulates.
+/// The kind of room that a run simulates, distinguished by how its log is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoomKind {
-    /// One node with its log on its own disk.
+    /// A single node that stores the log on its local disk.
     SingleNode,
     /// Several nodes that replicate the log with Raft.
     Replicated,
-    /// The same with more nodes than voters, and split history.
+    /// A Raft room with more nodes than voters, in which only a shard's voters store its message history.
     Split,
-    /// Several nodes over a store that keeps everything it has acknowledged.
+    /// Nodes that share an external store, which never loses acknowledged writes.
     Shared,
-    /// Several nodes over a store that may lose its last commands when it restarts.
+    /// Nodes that share an external store, which may lose its latest writes when it restarts.
     Lossy,
 }
 
 impl RoomKind {
-    pub fn of(seed: u64) -> Self {
+    pub fn from_seed(seed: u64) -> Self {
         match seed % 8 {
             0 | 4 => Self::SingleNode,
             6 if seed % 16 == 14 => Self::Split,
@@ -31,9 +31,9 @@ impl RoomKind {
         }
     }
 
-    /// The kind of room for a value of `--only`.
-    pub fn named(word: &str) -> Option<Self> {
-        match word {
+    /// Parses a value of the `--only` option. Returns `None` for an unknown value.
+    pub fn named(name: &str) -> Option<Self> {
+        match name {
             "alone" => Some(Self::SingleNode),
             "replicated" => Some(Self::Replicated),
             "split" => Some(Self::Split),
@@ -54,98 +54,106 @@ impl RoomKind {
     }
 }
 
+/// The parameters of one simulation run, chosen randomly from the seed.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// Slots for nodes.
+    /// Number of chat nodes in the room.
     pub(crate) nodes: usize,
-    /// Channel shards.
+    /// Number of channel shards, not counting the directory shard.
     pub(crate) shards: u16,
     pub(crate) workers: u16,
     pub(crate) clients: usize,
-    /// Nodes wait for hints once the feature level allows it.
+    /// Whether nodes wait for hints (notifications of new log entries), once the feature level supports them.
     pub(crate) has_hints: bool,
-    /// All nodes are up before anything else happens.
+    /// Whether the run waits for all nodes to be ready before it injects any fault.
     pub(crate) starts_healthy: bool,
-    /// Some nodes begin with an earlier version of the program.
+    /// Whether some nodes start with an older version of the binary.
     pub(crate) mixes_versions: bool,
-    /// Some nodes start with history limits that are far too low. No message may go within the grace period.
+    /// Whether some nodes start with history limits that are far too low, as after a bad configuration merge.
+    ///
+    /// No message may be deleted during the grace period that follows such a change.
     pub(crate) has_bad_merges: bool,
-    /// Messages are erased, and the limits on history change without a grace period.
+    /// Whether the run erases messages and changes the history retention limits, with no grace period before
+    /// deletion.
     pub(crate) has_short_history: bool,
     pub(crate) splits_history: bool,
-    /// Strikes before the random faults begin.
+    /// The scripted failure scenario to run before random fault injection starts, if any.
     pub(crate) incident: Option<Incident>,
-    /// Step before which a quiet period begins.
+    /// The simulation step before which the clients pause for several seconds, or `None` if they never pause.
     pub(crate) quiet_at: Option<u64>,
-    /// Steps before the faults stop.
+    /// Number of simulation steps during which random faults are injected.
     pub(crate) steps: u64,
-    /// Longest time that passes with a step.
+    /// Maximum simulated time that passes in one step.
     pub(crate) step_ms: u64,
     pub(crate) segment_bytes: u64,
     pub(crate) resume_window_ms: u64,
-    /// Most requests in a commit.
+    /// Maximum number of requests per commit to a local log.
     pub(crate) batch: u64,
-    /// Options of a shared log: this and the next two.
+    /// Size limit for one append to a shared-store or Raft log, in bytes.
     pub(crate) append_bytes: usize,
     pub(crate) subscriber_buffer_bytes: usize,
     pub(crate) snapshot_bytes: u64,
-    /// Number of nodes that may fail at a time in a replicated room, until a fault changes it.
+    /// Number of simultaneous node failures that a replicated room is initially configured to tolerate.
     pub(crate) tolerate: u16,
-    /// Longest time that a disk write takes.
+    /// Maximum latency of a synced disk write.
     pub(crate) sync_ms: u64,
-    /// Longest time between two steps of background work on a disk; `None` if such work is done at once.
+    /// Maximum delay between two steps of background disk work, or `None` if that work completes immediately.
     pub(crate) background_step_ms: Option<u64>,
-    /// Longest time that a packet between nodes is in transit.
+    /// Maximum network latency between two nodes.
     pub(crate) latency_ms: u64,
-    /// How long a process runs before it receives anything from the others.
+    /// Length of the time slice for which each Raft process runs before it receives packets from its peers.
     pub(crate) turn_ms: u64,
     pub(crate) limits: ConnectionLimits,
     pub(crate) faults: Faults,
 }
 
-/// Rates of the faults, in thousandths of the steps.
+/// The rate at which each kind of fault is injected, per thousand simulation steps.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Faults {
     pub(crate) crash: u64,
-    /// The power fails at one of the next disk operations.
+    /// Rate of power failures, each of which occurs during one of the next disk operations.
     pub(crate) power: u64,
     pub(crate) sync_error: u64,
     pub(crate) full_disk: u64,
     pub(crate) corrupt_disk: u64,
-    /// The disk of a single node is backed up, or restored.
+    /// Rate at which a single node's disk is backed up or restored from its backup.
     pub(crate) backup: u64,
+    /// Rate at which client connections are dropped.
     pub(crate) cut: u64,
     pub(crate) clock: u64,
     pub(crate) stall: u64,
-    /// The log accepts no requests from a worker for one shard.
+    /// Rate at which a worker's requests to one shard are temporarily blocked.
     pub(crate) block: u64,
-    /// A process is paused for a while.
+    /// Rate at which a node process is temporarily paused.
     pub(crate) pause: u64,
     pub(crate) drain: u64,
-    /// A node cannot reach the store for a while.
+    /// Rate of temporary network partitions between a node and the store.
     pub(crate) partition_from_store: u64,
-    /// A connection to the store, or between nodes, breaks.
+    /// Rate at which a connection to the store or between two nodes is reset.
     pub(crate) reset_connection: u64,
+    /// Rate at which the shared store is restarted.
     pub(crate) restart: u64,
     pub(crate) full_store: u64,
     pub(crate) slow_store: u64,
-    /// A node reads nothing new for a while, as from a replica that lags, but its writes succeed.
+    /// Rate at which a node temporarily stops receiving new entries while its writes still succeed, as with a
+    /// lagging read replica.
     pub(crate) stuck_reader: u64,
-    /// The network between the nodes is partitioned.
+    /// Rate of network partitions between the nodes.
     pub(crate) partition: u64,
-    /// One node cannot send to another.
+    /// Rate of one-way partitions, in which one node cannot send to another.
     pub(crate) one_way_partition: u64,
-    /// A member is removed from the room. Its node comes back as another member.
+    /// Rate at which a Raft member is removed. Its node then rejoins as a new member.
     pub(crate) remove_member: u64,
-    /// A disk is lost for good.
+    /// Rate at which a node permanently loses its disk.
     pub(crate) lose_disk: u64,
-    /// A node transfers its leaderships to others.
+    /// Rate at which a node transfers leadership of its shards to other nodes.
     pub(crate) transfer_leadership: u64,
-    /// The number of node failures to tolerate changes.
+    /// Rate at which the number of tolerated node failures is reconfigured.
     pub(crate) change_tolerance: u64,
-    /// The messages of somebody who has left are erased.
+    /// Rate at which all messages of a departed user are erased.
     pub(crate) erase: u64,
-    /// The option to split history changes on one node, or on all.
+    /// Rate at which split history (storing a shard's messages only on its voters) is switched on or off, on
+    /// one node or on all nodes.
     pub(crate) toggle_split: u64,
 }
 
@@ -157,7 +165,8 @@ impl Faults {
             sync_error: rate(1),
             full_disk: rate(2),
             corrupt_disk: rate(3),
-            // In few rooms, since less can be checked after a loss.
+            // Enabled in only a few runs, because fewer invariants can be checked after the log has lost
+            // entries.
             backup: 4 * (rate(3) / 3),
             cut: 1 + rate(8),
             clock: rate(2),
@@ -216,8 +225,8 @@ impl Plan {
         if room == RoomKind::Split {
             return Self::of(RoomKind::Replicated, rng).with_split_history(rng);
         }
-        let calm = rng.one_in(8);
-        let rate = |most: u64| if calm { 0 } else { rng.below(most + 1) };
+        let is_calm = rng.one_in(8);
+        let rate = |max_rate: u64| if is_calm { 0 } else { rng.below(max_rate + 1) };
         let faults = match room {
             RoomKind::SingleNode => Faults::single_node(rate),
             RoomKind::Replicated | RoomKind::Split => Faults::replicated(rate),
@@ -260,7 +269,7 @@ impl Plan {
             clients: 2 + rng.index(5),
             starts_healthy,
             mixes_versions: !rng.one_in(3),
-            // A log that is full sheds history, and one that goes back may forget that it has grace periods.
+            // A full log drops history, and a log that loses entries may forget its grace periods.
             has_bad_merges: room != RoomKind::Lossy
                 && faults.full_disk + faults.full_store + faults.backup == 0,
             has_short_history: false,
@@ -274,8 +283,7 @@ impl Plan {
             },
             step_ms: *rng.pick(match room {
                 RoomKind::SingleNode => &[2, 10, 40],
-                // Nodes that replicate the log are never idle, so the cost of a run is its
-                // simulated time.
+                // Raft nodes are never idle, so the cost of a run depends on its simulated time.
                 RoomKind::Replicated | RoomKind::Split => &[3, 6, 12],
                 RoomKind::Shared | RoomKind::Lossy => &[3, 10, 40],
             }),
@@ -296,20 +304,28 @@ impl Plan {
         if incident.is_some() {
             plan.steps /= 2;
         } else if rng.one_in(if room == RoomKind::Replicated { 2 } else { 8 }) {
-            // At first the room is still healthy.
+            // If the room starts healthy, pause the clients before the first fault.
             plan.quiet_at = Some(if starts_healthy { 0 } else { rng.below(plan.steps) });
         }
         if incident == Some(Incident::Lag) {
             // The log must be compacted within seconds.
-            (plan.shards, plan.snapshot_bytes, plan.background_step_ms) = (1, 1 << 10, Some(10));
-            (plan.clients, plan.sync_ms, plan.latency_ms) = (6, 2, 3);
+            plan.shards = 1;
+            plan.snapshot_bytes = 1 << 10;
+            plan.background_step_ms = Some(10);
+            plan.clients = 6;
+            plan.sync_ms = 2;
+            plan.latency_ms = 3;
         }
         if incident == Some(Incident::DamagedChunk) {
-            (plan.shards, plan.snapshot_bytes, plan.mixes_versions) = (1, 1 << 10, false);
+            plan.shards = 1;
+            plan.snapshot_bytes = 1 << 10;
+            plan.mixes_versions = false;
         }
-        // A log that goes back may lose its feature level.
+        // A log that loses entries may fall back to a lower feature level.
         if room != RoomKind::Lossy && plan.faults.backup == 0 && rng.one_in(4) {
-            (plan.has_short_history, plan.has_bad_merges, plan.mixes_versions) = (true, false, false);
+            plan.has_short_history = true;
+            plan.has_bad_merges = false;
+            plan.mixes_versions = false;
             plan.faults.erase = 8;
         }
         plan

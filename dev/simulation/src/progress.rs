@@ -1,4 +1,4 @@
-//! Checks that a connected majority of a replicated room writes while the other nodes stay broken.
+//! Checks that a connected majority of a replicated room can commit writes while the other nodes stay broken.
 
 use std::{collections::BTreeSet, sync::mpsc};
 
@@ -10,19 +10,23 @@ use crate::{
     world::World,
 };
 
-/// Time within which a majority must write. A longer one would hide a leader that blocks the others: the room declares
-/// it dead, and it restarts.
-const PROGRESS_MS: u64 = 10_000;
-/// The time begins again this often when a node of the majority ends, as after a fault that was injected before.
+/// Time within which a connected majority must commit a write.
+///
+/// A longer timeout would hide a leader that blocks elections, because the room would eventually declare that
+/// leader dead and it would restart.
+const PROGRESS_TIMEOUT_MS: u64 = 10_000;
+/// Maximum number of times the progress timeout is reset because a node of the majority restarted. A fault
+/// injected earlier can cause such a restart.
 const MAX_RESTARTS: u32 = 8;
 const APPEND_INTERVAL_MS: u64 = 400;
 
 impl World {
-    /// Repairs most nodes and the links between them, breaks the others further, and demands progress.
+    /// Crashes, pauses or partitions a random minority of the nodes, and checks that the remaining majority
+    /// can still commit writes.
     pub(crate) fn outage_of_minority(&mut self) -> Result<(), Violation> {
         let mut majority = self.env.rng.shuffled((0..self.plan.nodes).collect());
-        let others = majority.split_off(self.plan.nodes / 2 + 1);
-        for slot in others {
+        let minority = majority.split_off(self.plan.nodes / 2 + 1);
+        for slot in minority {
             match self.env.rng.below(5) {
                 0 => {
                     let loss = loss(&mut self.env.rng);
@@ -37,8 +41,10 @@ impl World {
         self.demand_progress(&majority)
     }
 
-    /// Repairs these nodes and the links between them. Every shard of which they are a majority must then acknowledge
-    /// an append to one of them. Afterwards all nodes may run and reach each other again.
+    /// Checks that the nodes in `majority` can commit writes without the other nodes.
+    ///
+    /// First repairs these nodes and the links between them. Every shard in which they form a quorum must
+    /// then acknowledge an append. Afterwards, the outage ends for all nodes.
     pub(crate) fn demand_progress(&mut self, majority: &[usize]) -> Result<(), Violation> {
         self.env.note(format_args!("nodes {majority:?} must make progress"));
         self.cluster().connect(majority);
@@ -51,9 +57,9 @@ impl World {
         let (mut since_ms, mut restarts) = (self.env.now_ms(), 0);
         while !waiting.is_empty() {
             ensure!(
-                self.env.now_ms() < since_ms + PROGRESS_MS,
+                self.env.now_ms() < since_ms + PROGRESS_TIMEOUT_MS,
                 Progress,
-                "nodes {majority:?} are a connected majority of {waiting:?}, but wrote nothing for {PROGRESS_MS} ms: {}",
+                "nodes {majority:?} are a connected majority of {waiting:?}, but wrote nothing for {PROGRESS_TIMEOUT_MS} ms: {}",
                 self.cluster().describe()
             );
             for slot in majority {
@@ -85,7 +91,8 @@ impl World {
         self.env.note(format_args!("the outage ends"));
         self.cluster().heal();
         for node_slot in &mut self.node_slots {
-            (node_slot.boots_at_ms, node_slot.paused_until_ms) = (0, 0);
+            node_slot.boots_at_ms = 0;
+            node_slot.paused_until_ms = 0;
         }
     }
 }

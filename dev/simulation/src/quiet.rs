@@ -1,4 +1,5 @@
-//! Quiet periods: no client sends commands, so the nodes must notice a fault without a write that fails.
+//! Quiet periods, in which no client sends commands. The nodes must then detect faults without the help of a
+//! failing write.
 
 use crate::{
     node::LogBackend,
@@ -7,7 +8,7 @@ use crate::{
 };
 
 impl World {
-    /// Stops the clients and the faults until the room has been idle for some seconds.
+    /// Pauses client commands and fault injection, and runs the room for five to seven seconds.
     pub(crate) fn begin_quiet_period(&mut self) -> Result<(), Violation> {
         self.env.note(format_args!("the clients are quiet"));
         self.counts.quiet_periods += 1;
@@ -15,7 +16,8 @@ impl World {
         self.run_between(5_000, 7_000)
     }
 
-    /// Runs a quiet period of 5 to 20 seconds, in which up to three faults begin.
+    /// Runs the room for 5 to 20 seconds without client commands, and injects up to three faults during that
+    /// time.
     pub(crate) fn quiet_period(&mut self) -> Result<(), Violation> {
         self.begin_quiet_period()?;
         for _ in 0..self.env.rng.between(1, 3) {

@@ -1,4 +1,4 @@
-//! Checks of what a node recovers from its disk.
+//! Checks the data that a single node recovers from its disk.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,11 +19,13 @@ use crate::{
     violation::{Violation, ensure},
 };
 
-/// At least the size of the record that marks the end of a log.
+/// Upper bound on the size of the record that marks the end of the write-ahead log.
 const MARK_BYTES: u64 = 64;
 
-/// Flips a bit on a copy of the disk. If the log still opens, it must have all entries. Returns
-/// whether it refused to open.
+/// Flips a bit on a copy of the disk, and checks that the log either detects the corruption or recovers all
+/// entries.
+///
+/// Returns `true` if the corrupted data was rejected.
 pub(crate) fn try_corruption(
     plan: &Plan,
     env: &mut Env,
@@ -31,23 +33,23 @@ pub(crate) fn try_corruption(
     reference: &ReferenceReplica,
 ) -> Result<bool, Violation> {
     let mut corrupted = faulty_disk.copy_without_faults();
-    // Opening writes a mark that proves where the log ends. Damage before it cannot be a torn
-    // write.
+    // Opening the log writes a marker that proves where it ends. Damage before the marker cannot be mistaken
+    // for a torn write.
     let Ok((log, recovered)) = LocalLog::open(corrupted.disk(), &options(plan)) else { return Ok(false) };
     let Some((last, end)) = recovered.report.end.clone() else { return Ok(false) };
     if reference.shards().any(|shard| log.last(shard) < reference.last(shard)) {
-        // The real start has to find that.
+        // Entries are missing even without corruption. The node's actual startup must detect that.
         return Ok(false);
     }
     drop((log, recovered));
     let files = corrupted.disk().list().unwrap_or_default();
     if files.iter().all(|file| file.name != last) {
-        // Opening has removed this file.
+        // Opening the log removed this file.
         return Ok(false);
     }
-    let is_used_up = files.iter().any(|file| file.name == last && file.length < end + MARK_BYTES);
-    if is_used_up && files.iter().all(|file| !file.name.starts_with("wal-") || file.name <= last) {
-        // The disk had no space for the mark.
+    let is_last_file_full = files.iter().any(|file| file.name == last && file.length < end + MARK_BYTES);
+    if is_last_file_full && files.iter().all(|file| !file.name.starts_with("wal-") || file.name <= last) {
+        // The disk had no space for the end marker.
         return Ok(false);
     }
     let others: Vec<_> = files.iter().filter(|file| file.name != last && file.length > 0).collect();
@@ -58,14 +60,19 @@ pub(crate) fn try_corruption(
         corrupted.flip_bit(&file.name, file.length, &mut env.rng);
     }
     let Ok((log, mut recovered)) = LocalLog::open(corrupted.disk(), &options(plan)) else { return Ok(true) };
-    let latest = RecoveryPoint::new(&mut recovered, log.snapshots().clone());
+    let recovery_point = RecoveryPoint::new(&mut recovered, log.snapshots().clone());
     let mut reached: BTreeMap<ShardId, Index> =
-        reference.shards().map(|shard| (shard, latest.index(shard))).collect();
+        reference.shards().map(|shard| (shard, recovery_point.index(shard))).collect();
     for entry in recovered.entries {
         let Ok((shard, entry)) = entry else { return Ok(true) };
         reached.insert(shard, entry.index);
         let same = reference.entry(shard, entry.index).is_none_or(|committed| *committed == entry);
-        ensure!(same, Recovery, "a corrupted log returned another entry {} of shard {shard}", entry.index);
+        ensure!(
+            same,
+            Recovery,
+            "a corrupted log returned wrong contents for entry {} of shard {shard}",
+            entry.index
+        );
     }
     for (shard, index) in reached {
         let last = reference.last(shard);
@@ -75,20 +82,22 @@ pub(crate) fn try_corruption(
             "a corrupted log opened with only {index} of {last} entries of shard {shard}"
         );
     }
-    // Chunks of history are checked when they are read.
-    Ok(latest.restore().is_err())
+    // History chunks are only verified when they are read.
+    Ok(recovery_point.restore().is_err())
 }
 
-/// Checks that the log kept every committed entry and returned no others.
+/// Checks that the recovered log contains every committed entry, and no entry that was never requested.
+///
+/// Entries that reached the disk but were not acknowledged before the crash are applied to `reference`.
 pub(crate) fn check_recovered(
     reference: &mut ReferenceReplica,
-    latest: &RecoveryPoint,
-    found: &[(ShardId, Arc<Entry>)],
+    recovery_point: &RecoveryPoint,
+    recovered_entries: &[(ShardId, Arc<Entry>)],
     in_flight: &[PendingRequest],
 ) -> Result<(), Violation> {
     let mut last: BTreeMap<ShardId, u64> =
-        reference.shards().map(|shard| (shard, latest.index(shard).0)).collect();
-    for (shard, entry) in found {
+        reference.shards().map(|shard| (shard, recovery_point.index(shard).0)).collect();
+    for (shard, entry) in recovered_entries {
         let last = last.entry(*shard).or_default();
         ensure!(
             entry.index.0 == *last + 1,
@@ -101,22 +110,22 @@ pub(crate) fn check_recovered(
             ensure!(
                 committed == entry,
                 Recovery,
-                "entry {} of shard {shard} was recovered with other contents",
+                "entry {} of shard {shard} was recovered with different contents",
                 entry.index
             );
             continue;
         }
-        // The entry reached the disk, but no client was told. It is committed from now on.
+        // The entry reached the disk but was never acknowledged. From here on, it counts as committed.
         for proposal in &entry.proposals {
             let is_requested = in_flight
                 .iter()
                 .any(|pending| pending.shard == *shard && pending.request.command == proposal.command);
-            // Each start of a node begins a lineage.
+            // Every node start appends an entry that begins a new lineage.
             let begins_lineage = matches!(proposal.command, Command::Common(CommonCommand::BeginLineage(_)));
             ensure!(
                 is_requested || begins_lineage,
                 Recovery,
-                "shard {shard} recovered a command that nobody requested: {:?}",
+                "shard {shard} recovered a command that was never requested: {:?}",
                 proposal.command
             );
         }

@@ -1,5 +1,5 @@
-//! The reference replica. It applies every committed entry, never crashes, and checks what must
-//! hold of each entry.
+//! The reference replica, against which the nodes' replicas are compared. It applies every committed entry,
+//! never crashes, and checks the invariants of each entry.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,30 +25,31 @@ use crate::{
     violation::{Violation, ensure},
 };
 
-/// The state is kept for comparison after every so many entries.
+/// Number of log entries between two recorded state hashes, against which other replicas are compared.
 const COMPARE_EVERY: u64 = 4;
 
 pub(crate) struct ReferenceReplica {
     lineage: Lineage,
-    /// All committed entries, in one order over all shards.
+    /// The committed entries of all shards, in the order in which they were applied.
     order: Vec<(ShardId, Arc<Entry>)>,
-    /// First words of texts that were stored and then lost.
+    /// Messages that were committed and later lost, each identified by the first word of its text.
     lost: BTreeSet<String>,
     losses: u64,
     pub(crate) directory: Directory,
-    /// Shards 1..=S.
+    /// The state of each channel shard. Shard `n` is at index `n - 1`.
     pub(crate) channels: Vec<ChannelShard>,
     pub(crate) history: PlainHistory,
     entries: BTreeMap<ShardId, Vec<Arc<Entry>>>,
     events: BTreeMap<ShardId, Vec<Arc<Event>>>,
     states: BTreeMap<(ShardId, Index), u64>,
-    /// Where each text was stored, by its first word.
+    /// The shards and positions at which each message was stored, keyed by the first word of its text.
     texts: BTreeMap<String, Vec<(ShardId, Position)>>,
     ids: BTreeMap<(ShardId, SessionId, u64), Position>,
-    /// Number of the newest message in each channel.
+    /// Sequence number of the latest message in each channel.
     numbers: BTreeMap<ChannelId, u64>,
     forgotten: BTreeSet<(ShardId, UserId)>,
-    /// Every user that was ever opened, by user name. Clients take a new name for each session.
+    /// The ID of every user that ever registered, by username. Simulated clients use a new username for each
+    /// session.
     opened: BTreeMap<String, UserId>,
     released: BTreeSet<UserId>,
 }
@@ -91,7 +92,7 @@ impl ReferenceReplica {
         Index(self.entries.get(&shard).map_or(0, |entries| entries.len() as u64))
     }
 
-    /// All events of a shard, oldest first.
+    /// Returns all events of a shard, oldest first.
     pub(crate) fn events(&self, shard: ShardId) -> &[Arc<Event>] {
         self.events.get(&shard).map_or(&[], Vec::as_slice)
     }
@@ -100,7 +101,7 @@ impl ReferenceReplica {
         self.events(shard).get(usize::try_from(position.0.checked_sub(1)?).ok()?)
     }
 
-    /// Where a text was stored.
+    /// Returns every shard and position at which the message with this text is stored.
     pub(crate) fn stored(&self, text: &str) -> &[(ShardId, Position)] {
         self.texts.get(first_word(text)).map_or(&[], Vec::as_slice)
     }
@@ -109,19 +110,21 @@ impl ReferenceReplica {
         self.opened.get(username).copied()
     }
 
-    /// Number of the client that a user belongs to.
+    /// Returns the index of the simulated client that registered `user`.
     pub(crate) fn client_of(&self, user: UserId) -> Option<usize> {
         let (username, _) = self.opened.iter().find(|(_, opened)| **opened == user)?;
         username.strip_prefix("~c")?.split('l').next()?.parse().ok()
     }
 
-    /// Whether the user began as a mailbox.
+    /// Returns whether `user` was created as a mailbox, which receives direct messages for an offline
+    /// account.
     pub(crate) fn is_mailbox(&self, user: UserId) -> bool {
         let opened = self.event(ShardId::DIRECTORY, Position(user.0));
         opened.is_some_and(|event| event.kind == EventKind::MailboxOpened { user })
     }
 
-    /// Whether another connection of the user's account has taken its nick, which ends the user.
+    /// Returns whether the user was disconnected because a connection signed in to the nick's account took
+    /// over the nick.
     pub(crate) fn has_lost_nick_to_owner(&self, username: &str) -> bool {
         self.events(ShardId::DIRECTORY).iter().any(|event| {
             matches!(&event.kind, EventKind::Closing { user, reason, .. }
@@ -129,8 +132,10 @@ impl ReferenceReplica {
         })
     }
 
-    /// Time from the moment at which the room gave up the node of the user's session until the user's end. The client of
-    /// a node that is cut off may have been connected for a part of it.
+    /// Returns the time from when the room declared the user's node dead until the user was removed.
+    ///
+    /// Returns `None` if the user has not been removed, or if its session did not end on a dead node. The
+    /// client of a partitioned node may have stayed connected for part of this time.
     pub(crate) fn ms_without_node(&self, username: &str) -> Option<u64> {
         let (user, mut events) = (self.user(username)?, self.events(ShardId::DIRECTORY).iter().rev());
         let (sessions, ended_ms) = events.find_map(|event| match &event.kind {
@@ -149,12 +154,12 @@ impl ReferenceReplica {
         matches!(last.kind, EventKind::NodeDropped { .. }).then(|| ended_ms.saturating_sub(last.time_ms))
     }
 
-    /// Whether the user has left every shard.
+    /// Returns whether the user has been removed from every shard and its nick has been released.
     pub(crate) fn is_released(&self, user: UserId) -> bool {
         self.released.contains(&user)
     }
 
-    /// Whether the user is leaving or has left.
+    /// Returns whether the user is leaving the room or has already left.
     pub(crate) fn is_leaving(&self, username: &str) -> bool {
         self.user(username).is_some_and(|user| self.directory.user(user).is_none())
     }
@@ -163,7 +168,7 @@ impl ReferenceReplica {
         encoded(&self.directory, &self.channels, shard)
     }
 
-    /// Applies the next committed entry of a shard.
+    /// Applies the next committed entry of a shard, and checks the invariants for that entry.
     pub(crate) fn apply(&mut self, shard: ShardId, entry: &Arc<Entry>) -> Result<(), Violation> {
         let last = self.last(shard);
         ensure!(
@@ -224,11 +229,11 @@ impl ReferenceReplica {
         if shard.is_directory() { self.check_nicks() } else { Ok(()) }
     }
 
-    /// Goes back to the log's first entries: the rest was lost.
-    pub(crate) fn rewind(&mut self, kept: usize) -> Result<(), Violation> {
+    /// Simulates a loss of log entries by rebuilding the state from only the first `kept_entries` entries.
+    pub(crate) fn rewind(&mut self, kept_entries: usize) -> Result<(), Violation> {
         let shards = u16::try_from(self.channels.len()).expect("shards are numbered by u16");
         let before = std::mem::replace(self, Self::new(shards, self.lineage, self.history.follows_limits));
-        for (shard, entry) in before.order.iter().take(kept) {
+        for (shard, entry) in before.order.iter().take(kept_entries) {
             self.apply(*shard, entry)?;
         }
         self.losses = before.losses + 1;
@@ -237,7 +242,7 @@ impl ReferenceReplica {
         Ok(())
     }
 
-    /// Whether the log has ever lost entries.
+    /// Returns whether the log has ever lost committed entries.
     pub(crate) fn has_lost(&self) -> bool {
         self.losses > 0
     }
@@ -250,7 +255,7 @@ impl ReferenceReplica {
         Position(self.events(shard).len() as u64)
     }
 
-    /// Events from which resumes are answered.
+    /// Returns the shard's buffer of recent events, which are replayed to clients that resume a session.
     pub(crate) fn replay_buffer(&self, shard: ShardId) -> &ReplayBuffer {
         if shard.is_directory() { self.directory.replay_buffer() } else { self.shard(shard).replay_buffer() }
     }
@@ -262,13 +267,16 @@ impl ReferenceReplica {
         }
     }
 
-    /// Checks that a replica is equal to this one at the same entry.
+    /// Checks that a replica's state of `shard` matches the reference state at the same log index.
+    ///
+    /// The check is skipped if no state hash was recorded for that index. `replica_name` is used in the
+    /// violation message.
     pub(crate) fn compare(
         &self,
         directory: &Directory,
         channels: &[ChannelShard],
         shard: ShardId,
-        who: &str,
+        replica_name: &str,
     ) -> Result<(), Violation> {
         let index = match shard {
             ShardId::DIRECTORY => directory.index(),
@@ -284,7 +292,7 @@ impl ReferenceReplica {
         ensure!(
             digest(&encoded(directory, channels, shard)) == expected,
             Replicas,
-            "{who}: shard {shard} at entry {index} differs from the reference replica"
+            "{replica_name}: shard {shard} at entry {index} differs from the reference replica"
         );
         Ok(())
     }
@@ -373,19 +381,19 @@ impl ReferenceReplica {
         else {
             return Ok(());
         };
-        let there = self.event(shard, *position).is_some_and(
+        let is_same_message = self.event(shard, *position).is_some_and(
             |event| matches!(&event.kind, EventKind::Message { message: stored, .. } if message.text.starts_with(&stored.text)),
         );
         ensure!(
-            there,
+            is_same_message,
             Deduplication,
-            "{:?} was refused as a duplicate of {position} in shard {shard}, which is another message",
+            "{:?} was rejected as a duplicate of {position} in shard {shard}, which is a different message",
             message.text
         );
         Ok(())
     }
 
-    /// Checks that each nick has one owner. Users who are leaving count as well.
+    /// Checks that no two users have the same nick, including users that are still being removed.
     fn check_nicks(&self) -> Result<(), Violation> {
         let open = self.directory.users().map(|(user, known)| (user, &known.nick));
         let closing = self.directory.closing().map(|(user, closing)| (user, &closing.user.nick));

@@ -1,6 +1,8 @@
-//! Random numbers. Everything random in a run is drawn from one stream, which begins with the seed.
+//! Deterministic random numbers. All randomness in a run derives from one generator, which is initialized
+//! with the seed.
 
-/// `SplitMix64`: small, and the same on every host.
+/// A `SplitMix64` pseudorandom number generator. It is small and produces the same sequence on every
+/// platform.
 #[derive(Clone, Debug)]
 pub(crate) struct Rng(u64);
 
@@ -17,19 +19,19 @@ impl Rng {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number from 0 up to, but not including, `bound`; 0 if `bound` is 0.
+    /// Returns a random number in `0..bound`, or 0 if `bound` is 0.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.next().checked_rem(bound).unwrap_or(0)
     }
 
-    /// A random index into something of this length.
+    /// Returns a random index into a collection with `length` elements.
     pub(crate) fn index(&mut self, length: usize) -> usize {
         usize::try_from(self.below(length as u64)).expect("below a length")
     }
 
-    /// A number from `least` to `most`, both included.
-    pub(crate) fn between(&mut self, least: u64, most: u64) -> u64 {
-        least + self.below(most - least + 1)
+    /// Returns a random number in `min..=max`.
+    pub(crate) fn between(&mut self, min: u64, max: u64) -> u64 {
+        min + self.below(max - min + 1)
     }
 
     pub(crate) fn one_in(&mut self, n: u64) -> bool {
@@ -40,14 +42,17 @@ impl Rng {
         &from[self.index(from.len())]
     }
 
-    /// One of the choices, each as likely as its weight; `None` if none has any.
+    /// Picks a random choice with probability proportional to its weight. Returns `None` if the total weight
+    /// is zero.
     pub(crate) fn weighted<T: Copy>(&mut self, choices: &[(u64, T)]) -> Option<T> {
         let mut drawn = self.below(choices.iter().map(|(weight, _)| weight).sum());
-        choices.iter().find_map(|(weight, choice)| {
-            let found = drawn < *weight;
-            drawn = drawn.saturating_sub(*weight);
-            found.then_some(*choice)
-        })
+        for (weight, choice) in choices {
+            if drawn < *weight {
+                return Some(*choice);
+            }
+            drawn -= *weight;
+        }
+        None
     }
 
     pub(crate) fn shuffled<T>(&mut self, mut items: Vec<T>) -> Vec<T> {
@@ -57,7 +62,7 @@ impl Rng {
         items
     }
 
-    /// A new stream of numbers for another user.
+    /// Returns a new generator that is seeded from this generator.
     pub(crate) fn fork(&mut self) -> Self {
         Self(self.next())
     }

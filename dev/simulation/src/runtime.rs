@@ -1,4 +1,4 @@
-//! A runtime whose clock only advances on request, for the asynchronous code of one process.
+//! A Tokio runtime with a paused clock, which runs the asynchronous code of one simulated process.
 
 use std::{collections::BTreeMap, sync::mpsc::TryRecvError};
 
@@ -21,10 +21,10 @@ pub(crate) fn paused(rng: &mut Rng) -> Runtime {
     compile_error!(
         "build with `--cfg tokio_unstable`, as .cargo/config.toml does: the variable RUSTFLAGS replaces those flags"
     );
-    builder.build().expect("a runtime without sockets needs nothing")
+    builder.build().expect("building a runtime without I/O cannot fail")
 }
 
-/// Subscribes to a log, and runs its runtime until it has answered.
+/// Subscribes to `log`, driving `runtime` until the log responds.
 pub(crate) fn subscribe<S: Store>(
     runtime: &Runtime,
     log: &SharedLogHandle<S>,

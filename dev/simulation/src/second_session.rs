@@ -1,4 +1,5 @@
-//! A user with sessions on two nodes, which no random client has. Hints must reach both.
+//! Checks that hints (notifications of new log entries) reach both nodes when a user has sessions on two
+//! nodes. The random clients never open a second session.
 
 use chat_state::hint::Hint;
 
@@ -13,30 +14,46 @@ const LAPTOP: usize = 0;
 const PHONE: usize = 1;
 const ANSWER_WITHIN_MS: u64 = 10_000;
 
-/// The sender with its lines, and the reader with a part of what it must get.
-const CONVERSATION: [(usize, &str, usize, &str); 8] = [
-    (LAPTOP, "NICK twin\r\nUSER twin 0 * :twin", LAPTOP, " 001 "),
-    (LAPTOP, "REGISTER twin * correct-horse", LAPTOP, "REGISTER SUCCESS"),
-    (LAPTOP, "JOIN #twin", LAPTOP, " 366 "),
-    (
-        PHONE,
-        "CAP REQ draft/read-marker\r\nPASS correct-horse\r\nNICK twin\r\nUSER twin 0 * :twin\r\nCAP END",
-        PHONE,
-        " 366 ",
-    ),
-    (PHONE, "PRIVMSG #twin :first", LAPTOP, ":first"),
-    (LAPTOP, "PRIVMSG #twin :second", PHONE, ":second"),
-    (LAPTOP, "PRIVMSG twin :third", PHONE, ":third"),
-    (LAPTOP, "MARKREAD #twin timestamp=2020-01-01T00:00:00.000Z", PHONE, "timestamp=2020"),
+/// One step of the scripted conversation between a user's two sessions.
+struct Exchange {
+    sender: usize,
+    lines: &'static str,
+    reader: usize,
+    /// Text that the output of the `reader` session must contain after `lines` are sent.
+    expected: &'static str,
+}
+
+const CONVERSATION: [Exchange; 8] = [
+    Exchange { sender: LAPTOP, lines: "NICK twin\r\nUSER twin 0 * :twin", reader: LAPTOP, expected: " 001 " },
+    Exchange {
+        sender: LAPTOP,
+        lines: "REGISTER twin * correct-horse",
+        reader: LAPTOP,
+        expected: "REGISTER SUCCESS",
+    },
+    Exchange { sender: LAPTOP, lines: "JOIN #twin", reader: LAPTOP, expected: " 366 " },
+    Exchange {
+        sender: PHONE,
+        lines: "CAP REQ draft/read-marker\r\nPASS correct-horse\r\nNICK twin\r\nUSER twin 0 * :twin\r\nCAP END",
+        reader: PHONE,
+        expected: " 366 ",
+    },
+    Exchange { sender: PHONE, lines: "PRIVMSG #twin :first", reader: LAPTOP, expected: ":first" },
+    Exchange { sender: LAPTOP, lines: "PRIVMSG #twin :second", reader: PHONE, expected: ":second" },
+    Exchange { sender: LAPTOP, lines: "PRIVMSG twin :third", reader: PHONE, expected: ":third" },
+    Exchange {
+        sender: LAPTOP,
+        lines: "MARKREAD #twin timestamp=2020-01-01T00:00:00.000Z",
+        reader: PHONE,
+        expected: "timestamp=2020",
+    },
 ];
 
 impl World {
     pub(crate) fn check_second_session(&mut self) -> Result<(), Violation> {
         let has_hints = self.plan.has_hints && self.reference.lowest_level() >= Hint::SINCE;
-        if !matches!(&self.backend, LogBackend::Store(store) if !store.has_lost())
-            || !has_hints
-            || self.plan.nodes < 2
-        {
+        let has_intact_store = matches!(&self.backend, LogBackend::Store(store) if !store.has_lost());
+        if !has_intact_store || !has_hints || self.plan.nodes < 2 {
             return Ok(());
         }
         self.run_until(|world| world.is_settled())?;
@@ -44,7 +61,7 @@ impl World {
             let node = self.node_slots[slot].node.as_mut().expect("the room is up");
             Link::open(node, slot, self.clients.len(), &mut self.env)
         });
-        for (sender, lines, reader, expected) in CONVERSATION {
+        for Exchange { sender, lines, reader, expected } in CONVERSATION {
             self.run_until(|world| world.is_up())?;
             links[sender].send(format!("{lines}\r\n").as_bytes());
             let (mut output, end_ms) = (String::new(), self.env.now_ms() + ANSWER_WITHIN_MS);
@@ -52,7 +69,7 @@ impl World {
                 ensure!(
                     self.env.now_ms() < end_ms,
                     Liveness,
-                    "{expected:?} does not follow {lines:?}: {output}"
+                    "expected {expected:?} after sending {lines:?}, but received: {output}"
                 );
                 output += &links.each_mut().map(|link| self.exchange(link))[reader];
                 self.run_for(20)?;
@@ -61,7 +78,8 @@ impl World {
         Ok(())
     }
 
-    /// Lets the node read what was sent, and returns its output.
+    /// Delivers the connection's pending input to the node, and returns the node's output. Replies to any
+    /// `PING`.
     fn exchange(&mut self, link: &mut Link) -> String {
         let node = self.node_slots[link.slot].node.as_mut().expect("the faults have stopped");
         while link.can_be_read(node) {

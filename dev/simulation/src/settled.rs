@@ -1,4 +1,4 @@
-//! Checks whether a room has settled, and what must then hold.
+//! Detects when a room has settled after the faults stop, and checks the invariants of the settled room.
 
 use crate::{
     client::{Client, check_accounts},
@@ -7,21 +7,21 @@ use crate::{
     history::audit,
     node::LogBackend,
     violation::{Violation, ensure},
-    world::{HEALING_STEPS, NodeSlot, World},
+    world::{MAX_WAIT_STEPS, NodeSlot, World},
 };
 
 impl World {
-    /// Whether every node runs and has nothing to do.
+    /// Returns whether all nodes are running and idle, and the log backend is idle too.
     pub(crate) fn is_up(&self) -> bool {
         let quiet = |node_slot: &NodeSlot| {
             node_slot.node.as_ref().is_some_and(|node| node.is_quiet(&self.backend, &self.reference))
         };
-        let store = match &self.backend {
+        let is_backend_idle = match &self.backend {
             LogBackend::Disk(_) => true,
             LogBackend::Nodes(cluster) => cluster.is_idle(),
             LogBackend::Store(store) => store.is_quiet(),
         };
-        store && self.node_slots.iter().all(quiet)
+        is_backend_idle && self.node_slots.iter().all(quiet)
     }
 
     pub(crate) fn is_settled(&self) -> bool {
@@ -46,7 +46,7 @@ impl World {
         }
     }
 
-    /// Whether the directory lists exactly the nodes that run.
+    /// Returns whether the nodes registered in the directory shard are exactly the running nodes.
     fn nodes_are_known(&self) -> bool {
         let running: Vec<_> =
             self.node_slots.iter().filter_map(|node_slot| node_slot.node.as_ref()?.incarnation()).collect();
@@ -85,12 +85,12 @@ impl World {
             LogBackend::Disk(_) | LogBackend::Store(_) => String::new(),
         };
         format!(
-            "not settled after {HEALING_STEPS} steps without faults: nodes {nodes:?}{cluster}, all in the directory: \
+            "not settled after {MAX_WAIT_STEPS} steps without faults: nodes {nodes:?}{cluster}, all in the directory: \
              {known}, {closing} users closing, clients {waiting:?}"
         )
     }
 
-    /// Checks everything that must hold in a settled room.
+    /// Checks all invariants that must hold once the faults have stopped and the room is idle.
     pub(crate) fn check(&mut self) -> Result<(), Violation> {
         for sim_worker in
             self.node_slots.iter().flat_map(|slot| &slot.node).flat_map(|node| &node.sim_workers)
@@ -100,11 +100,11 @@ impl World {
         check_accounts(&self.reference)?;
         self.check_replicas()?;
         for client in &self.clients {
-            let present = client.sessions.len();
+            let session_count = client.sessions.len();
             for (n, session) in client.sessions.iter().enumerate() {
-                let whole = n + 1 == present && !session.over;
-                expected::check_session(session, whole, &self.reference)?;
-                if whole && !session.membership_unknown {
+                let is_current = n + 1 == session_count && !session.over;
+                expected::check_session(session, is_current, &self.reference)?;
+                if is_current && !session.membership_unknown {
                     expected::check_view(client, session, &self.reference)?;
                 }
                 self.counts.acknowledged += session.acknowledged.len() as u64;

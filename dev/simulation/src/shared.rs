@@ -1,7 +1,7 @@
-//! Rooms over a store: a model of the store, and each node's side of it.
+//! Rooms on a shared store: a model of the store, and each node's client for it.
 //!
-//! The model executes the same commands as the real store's scripts, one at a time. Between them,
-//! commands and their replies can be delayed or lost, as by a network or a restart.
+//! The model executes the same commands as the real store's scripts, one at a time. Commands and replies can
+//! be delayed or lost in transit, as they would be by a network or a restart.
 
 mod chunks;
 mod client;

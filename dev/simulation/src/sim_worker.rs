@@ -1,4 +1,5 @@
-//! A worker of a node. The simulation decides when its input and output are delivered.
+//! A wrapper around a real worker, which lets the simulation decide when the worker's input and output are
+//! delivered.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -21,17 +22,17 @@ const TICK_MS: u64 = 100;
 pub(crate) struct SimWorker {
     pub(crate) worker: Worker,
     pub(crate) segments: Arc<SegmentStore>,
-    /// Subscription to a log that several nodes share.
+    /// The worker's subscription to a shared-store or Raft log. `None` if the log is local.
     pub(crate) subscriber: Option<Subscriber>,
     pub(crate) inbox: BTreeMap<ShardId, VecDeque<Item>>,
     pub(crate) read_only: VecDeque<Option<Reason>>,
     outgoing: VecDeque<(ShardId, Request)>,
-    /// Each holds back the later output of its connection.
+    /// Pending history queries. Each query holds back later output on its connection until it completes.
     history_jobs: Vec<HistoryJob>,
-    /// Shards for which the log accepts no requests from this worker until then.
+    /// For each blocked shard, the time until which this worker's requests are withheld from the log.
     blocked: BTreeMap<ShardId, u64>,
     pub(crate) next_tick_ms: u64,
-    /// The worker's thread does not run until then.
+    /// Time until which the worker's thread is stalled and does no work.
     pub(crate) stalled_until_ms: u64,
 }
 
@@ -72,17 +73,20 @@ impl SimWorker {
         self.collect();
     }
 
-    /// Answers the queries that wait, and frees the messages that segments have. Fails unless an error `is_excused`.
+    /// Runs the pending history queries, then lets the worker free the messages that are already stored in
+    /// segments.
+    ///
+    /// A query error is returned unless `is_expected` returns `true` for it.
     pub(crate) fn use_segments(
         &mut self,
         now: Now,
-        is_excused: impl Fn(&HistoryError) -> bool,
+        is_expected: impl Fn(&HistoryError) -> bool,
     ) -> Result<(), HistoryError> {
         for job in std::mem::take(&mut self.history_jobs) {
             let mut failure = None;
             let read = job
                 .run(|query| self.segments.answer(query).map_err(|error| failure.insert(error).to_string()));
-            failure.filter(|error| !is_excused(error)).map_or(Ok(()), Err)?;
+            failure.filter(|error| !is_expected(error)).map_or(Ok(()), Err)?;
             self.worker.history_read(read, now);
         }
         self.collect();
@@ -98,13 +102,13 @@ impl SimWorker {
         self.inbox.entry(shard).or_default().push_back(item);
     }
 
-    /// Whether the log has a delivery for the worker.
+    /// Returns whether the log subscription has a pending delivery for this worker.
     pub(crate) fn has_delivery(&self) -> bool {
         self.subscriber.as_ref().is_some_and(|subscriber| !subscriber.is_empty())
     }
 
-    /// Receives the next delivery of a shared log. Returns the shard if the log wants a snapshot of
-    /// it.
+    /// Moves the next delivery from the log subscription into the worker's queues. If the delivery is a
+    /// snapshot request, returns the shard to snapshot.
     pub(crate) fn receive_delivery(&mut self) -> Option<ShardId> {
         match self.subscriber.as_mut()?.try_next()? {
             Delivery::Committed(batch) => {
@@ -117,13 +121,13 @@ impl SimWorker {
             Delivery::ReadOnly(reason) => self.read_only.push_back(reason),
             Delivery::SnapshotWanted { shard } => return Some(shard),
             Delivery::FoundByTimer => {}
-            // The code in which the log failed ends the node.
+            // The code that drives the failed log stops the node.
             Delivery::Fatal(_) => {}
         }
         None
     }
 
-    /// Whether nothing is in flight between the worker and the log or the segments.
+    /// Returns whether the worker has no pending log requests, deliveries or history queries.
     pub(crate) fn is_quiet(&self) -> bool {
         self.inbox.values().all(VecDeque::is_empty)
             && self.outgoing.is_empty()
@@ -137,7 +141,7 @@ impl SimWorker {
         self.worker.incarnation().is_some() && ends.iter().all(|(shard, end)| self.index(*shard) >= *end)
     }
 
-    /// Lets the log accept no requests for this shard until then.
+    /// Withholds this worker's requests for `shard` from the log until `until_ms`.
     pub(crate) fn block(&mut self, shard: ShardId, until_ms: u64) {
         self.blocked.insert(shard, until_ms);
     }
@@ -146,7 +150,7 @@ impl SimWorker {
         self.blocked.values().copied()
     }
 
-    /// Shards of the requests that wait for the log.
+    /// Returns the target shard of each request that has not been submitted to the log yet.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = ShardId> + '_ {
         self.outgoing.iter().map(|(shard, _)| *shard)
     }
@@ -159,7 +163,8 @@ impl SimWorker {
         self.blocked.get(&shard).is_none_or(|until| *until <= now_ms)
     }
 
-    /// Takes the requests that the log accepts now, in order for each shard.
+    /// Removes and returns the pending requests for all shards that are not blocked. The order within each
+    /// shard is preserved.
     pub(crate) fn take_outgoing(&mut self, now_ms: u64) -> BTreeMap<ShardId, Vec<Request>> {
         let outgoing = std::mem::take(&mut self.outgoing);
         let (taken, left): (Vec<_>, Vec<_>) =
@@ -172,7 +177,7 @@ impl SimWorker {
         waiting
     }
 
-    /// Last entry of a shard that the worker has applied.
+    /// Returns the index of the last entry that the worker has applied in `shard`.
     pub(crate) fn index(&self, shard: ShardId) -> Index {
         match shard {
             ShardId::DIRECTORY => self.worker.directory().index(),
@@ -180,7 +185,7 @@ impl SimWorker {
         }
     }
 
-    /// Queues the requests that the worker has made.
+    /// Moves the worker's new log requests and history queries into the simulation's queues.
     pub(crate) fn collect(&mut self) {
         let requests = self.worker.take_requests();
         self.enqueue(requests);

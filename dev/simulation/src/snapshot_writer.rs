@@ -1,4 +1,4 @@
-//! The snapshots that a single node writes.
+//! Snapshot writing for a single-node room.
 
 use std::collections::VecDeque;
 
@@ -12,7 +12,7 @@ use chat_state::ids::{Index, ShardId};
 
 use crate::history::NodeHistory;
 
-/// Writes snapshots to a disk. The log is compacted some time later.
+/// Writes snapshots to a node's local disk. The log is compacted in a later simulation step.
 pub(crate) struct SnapshotWriter {
     store: SnapshotStore,
     pub(crate) history: NodeHistory,
@@ -28,7 +28,8 @@ impl SnapshotWriter {
         !self.trims.is_empty()
     }
 
-    /// Saves a snapshot. Returns false if there is nothing new, or its history cannot be stored.
+    /// Saves a snapshot of `shard`. Returns `false` if nothing has changed since the last snapshot, or if the
+    /// shard's history cannot be stored.
     pub(crate) fn save(&mut self, worker: &Worker, shard: ShardId) -> Result<bool, SnapshotError> {
         let Some(new) = self.history.prepare(worker, shard) else { return Ok(false) };
         let saved = self.store.save(&new);

@@ -1,6 +1,7 @@
-//! Nodes that run an earlier version of the program. As long as the room counts on such a node, its
-//! log may hold nothing that the program cannot read. In most rooms about half of the nodes begin
-//! with such a version, and any restart may upgrade them.
+//! Simulates rooms in which some nodes run an older version of the binary.
+//!
+//! While such a node belongs to the room, the log must contain nothing that its version cannot read. In most
+//! rooms, about half of the nodes start with an older version, and any restart may upgrade them.
 
 use chat_session::Worker;
 use chat_state::{
@@ -17,10 +18,10 @@ use crate::{
     violation::{Violation, ensure},
 };
 
-/// Feature levels of earlier versions.
+/// The feature levels of the older versions that a simulated node may run.
 const EARLIER: [FeatureLevel; 4] = [FeatureLevel(1), FeatureLevel(2), FeatureLevel(3), FeatureLevel(4)];
 
-/// Version of the program that is installed for a node.
+/// The version of a node's binary, represented by the highest feature level that it supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Program {
     pub(crate) level: FeatureLevel,
@@ -31,14 +32,16 @@ impl Program {
         Self { level: if rng.one_in(2) { *rng.pick(&EARLIER) } else { FeatureLevel::SUPPORTED } }
     }
 
-    /// Perhaps upgrades the program, as an administrator may do while the node is down.
+    /// Randomly returns either this version or the current version. This simulates an administrator upgrading
+    /// a node while it is down.
     pub(crate) fn maybe_upgraded(self, rng: &mut Rng) -> Self {
         if self == Self::CURRENT || rng.one_in(3) { Self::CURRENT } else { self }
     }
 
     pub(crate) const CURRENT: Self = Self { level: FeatureLevel::SUPPORTED };
 
-    /// Ends a program if the log may hold entries that it does not know.
+    /// Returns an error if any shard of the worker's replica has a higher feature level than this version
+    /// supports.
     pub(crate) fn check_supports(self, worker: &Worker) -> Result<(), Stop> {
         let levels = worker.channels().iter().map(ChannelShard::level).chain([worker.directory().level()]);
         if levels.max() > Some(self.level) { Err(Stop::Outdated) } else { Ok(()) }
@@ -46,13 +49,13 @@ impl Program {
 }
 
 impl ReferenceReplica {
-    /// The level that every shard has reached.
+    /// Returns the lowest feature level of any shard.
     pub(crate) fn lowest_level(&self) -> FeatureLevel {
         let levels = self.channels.iter().map(ChannelShard::level);
         levels.fold(self.directory.level(), FeatureLevel::min)
     }
 
-    /// Checks that the log holds nothing that a registered node does not know.
+    /// Checks that every registered node supports the highest feature level of any shard.
     pub(crate) fn check_levels(&self) -> Result<(), Violation> {
         let levels = self.channels.iter().map(ChannelShard::level).chain([self.directory.level()]);
         let highest = levels.max().unwrap_or_default();
@@ -69,7 +72,7 @@ impl ReferenceReplica {
     }
 }
 
-/// Lowest feature level at which a log may hold the proposal.
+/// Returns the lowest feature level at which the log may contain `proposal`.
 pub(crate) fn needs(proposal: &Proposal) -> FeatureLevel {
     match &proposal.command {
         Command::Channel(ChannelCommand::Mode { changes, .. }) => {

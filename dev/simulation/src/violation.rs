@@ -1,36 +1,46 @@
-//! Violations that a run can find.
+//! Invariant violations that a simulation run can detect.
 
 use std::fmt;
 
-/// Checker that found a violation. Each of them checks one guarantee.
+/// Identifies the checker that detected a violation. Each checker verifies one of the room's guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Checker {
-    /// Every acknowledged message is in the log exactly once, also after any crash.
+    /// Checks that every acknowledged message is in the log exactly once, even after a crash.
     Acknowledged,
-    /// Positions and numbers have no gaps. Replicas and recovered states are equal.
+    /// Checks that replicas and recovered states are identical, and that event positions and message numbers
+    /// have no gaps.
     Replicas,
-    /// A subscriber sees every event that it may see, once and in order.
+    /// Checks that each client receives every event visible to it, exactly once and in order.
     Subscription,
-    /// A session reads its own writes, and never reads an older state than before.
+    /// Checks read-your-writes and monotonic-read consistency for each session.
     Reading,
-    /// An id is stored at most once, and a repeated one is answered correctly.
+    /// Checks that each message ID is stored at most once, and that a resent message gets the correct
+    /// response.
     Deduplication,
-    /// A nick has one owner. Names, departures and sessions follow their rules.
+    /// Checks that each nick has one owner, and that nick changes, quits and session expiry follow their
+    /// rules.
     Identity,
-    /// Everything is answered once the faults have stopped.
+    /// Checks that every request gets a response once the faults have stopped.
     Liveness,
-    /// A hint names the node of every reader that its sender knew. No node waits for one longer than promised.
+    /// Checks hints, the notifications that wake nodes for new log entries.
+    ///
+    /// A hint must list the node of every recipient known to the sender. No node may wait for a hint longer
+    /// than the guaranteed maximum.
     Hints,
-    /// A connected majority writes while the other nodes stay broken.
+    /// Checks that a connected majority can commit writes while the other nodes stay broken.
     Progress,
-    /// A term has one leader, which has all committed entries. No other entry is ever applied in
-    /// place of a committed one, and a majority has it on their disks. Votes never go back.
+    /// Checks Raft's safety properties:
+    ///
+    /// - Each term has at most one leader, which has all committed entries.
+    /// - A committed entry is on the disks of a majority, and no other entry is ever applied in its place.
+    /// - A node's vote never reverts to an earlier one.
     Raft,
-    /// The log holds nothing that a program of one of the room's nodes cannot read.
+    /// Checks that the binary of every node in the room can read everything in the log.
     Versions,
-    /// The log opens after every crash, and refuses corrupted data.
+    /// Checks that the log opens after every crash and rejects corrupted data.
     Recovery,
-    /// The code under test panicked: one of its own invariants was violated.
+    /// Reports that the code under test panicked, which means that one of its internal invariants was
+    /// violated.
     Panic,
 }
 
@@ -78,7 +88,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Returns a violation from the function unless the condition holds.
+/// Returns early with a [`Violation`] of the given checker if the condition is false.
 macro_rules! ensure {
     ($holds:expr, $checker:ident, $($message:tt)+) => {
         if !$holds {

@@ -1,4 +1,5 @@
-//! The simulated world: it collects the actions that are possible next, and performs one of them.
+//! The main loop of the simulation. Each step collects all possible actions and performs one of them at
+//! random.
 
 use std::collections::BTreeMap;
 
@@ -22,11 +23,14 @@ use crate::{
     violation::{Violation, ensure},
 };
 
-/// Steps within which everything must settle once the faults have stopped.
-pub(crate) const HEALING_STEPS: u64 = 60_000;
+/// Maximum number of simulation steps to wait for a condition, such as the room settling after the faults
+/// stop.
+pub(crate) const MAX_WAIT_STEPS: u64 = 60_000;
 const HEALING_STEP_MS: u64 = 5;
-/// Steps of a wait after which all nodes get the same file. Until then they may replace each other's settings, and in a
-/// large room they never rest at the same moment.
+/// Number of steps after which a wait resets all nodes to the same settings.
+///
+/// Nodes with different settings may keep overwriting each other's settings, so a large room would never
+/// become idle.
 const DIFFERING_FILES_STEPS: u64 = 15_000;
 
 pub(crate) struct World {
@@ -42,26 +46,26 @@ pub(crate) struct World {
     pub(crate) counts: Counts,
 }
 
-/// The new work that steps may begin.
+/// Controls whether simulation steps may send new client commands and inject faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Activity {
-    /// Clients only connect, and repeat what was not answered.
+    /// Clients only connect and retry unanswered commands. No faults are injected.
     Nothing,
-    /// Clients send commands.
+    /// Clients send new commands, but no faults are injected.
     Clients,
-    /// Clients send commands, and random faults are injected.
+    /// Clients send new commands, and random faults are injected.
     Faults,
 }
 
-/// Slot for a node. It runs one process after the other.
+/// The state of one node that persists across restarts, together with its current process.
 pub(crate) struct NodeSlot {
     pub(crate) program: Program,
-    /// None while the process is down.
+    /// The running process, or `None` while the node is down.
     pub(crate) node: Option<Node>,
     pub(crate) boots_at_ms: u64,
-    /// The process is paused until then.
+    /// Time until which the node's process is paused.
     pub(crate) paused_until_ms: u64,
-    /// Time at which a draining node ends even if clients are still connected.
+    /// Time at which a draining node is stopped even if clients are still connected.
     pub(crate) ends_at_ms: u64,
 }
 
@@ -69,14 +73,14 @@ pub(crate) struct NodeSlot {
 pub(crate) enum Action {
     Boot(usize),
     Node(usize, Work),
-    /// Ends a node that has drained.
+    /// Stops the node with this index after it has finished draining.
     End(usize),
     Store(StoreWork),
-    /// The server reads from a connection.
+    /// Delivers the client's pending bytes to the server, on the connection with this ID.
     Read(u64),
-    /// The client reads from a connection.
+    /// Delivers the server's pending output to the client, on the connection with this ID.
     Write(u64),
-    /// The server closes a connection that has ended.
+    /// Closes the server side of the connection with this ID, after either side has ended it.
     Close(u64),
     Connect(usize),
     Act(usize),
@@ -88,7 +92,7 @@ pub(crate) enum Action {
 impl World {
     pub(crate) fn new(seed: u64, room: RoomKind, print: bool) -> Self {
         let mut env = Env::new(seed, print);
-        // Not every kind of store has hints.
+        // Only half of the runs use hints, because not every kind of store supports them.
         let plan = Plan { has_hints: seed / 16 % 2 == 1, ..Plan::of(room, &mut env.rng) };
         env.note(format_args!("{plan:?}"));
         let clients = (0..plan.clients)
@@ -150,8 +154,7 @@ impl World {
         self.heal();
         self.run_until(|world| world.is_settled())?;
         self.check()?;
-        // Every node crashes once more and loses all that was not synced. The rest must be
-        // recovered.
+        // Crash every node once more, losing all unflushed writes. Everything else must be recovered.
         for slot in 0..self.node_slots.len() {
             self.crash(slot, Loss::All);
         }
@@ -164,15 +167,18 @@ impl World {
         self.check_second_session()
     }
 
-    /// Takes steps until the room is in a state that it must reach by itself.
+    /// Runs the simulation until `is_reached` returns `true`. Returns a liveness violation if that takes too
+    /// many steps.
     pub(crate) fn run_until(&mut self, is_reached: impl Fn(&mut Self) -> bool) -> Result<(), Violation> {
-        let mut left = HEALING_STEPS;
+        let mut steps_left = MAX_WAIT_STEPS;
         while !is_reached(self) {
-            ensure!(left > 0, Liveness, "{}", self.unsettled());
-            left -= 1;
-            if left == HEALING_STEPS - DIFFERING_FILES_STEPS {
+            ensure!(steps_left > 0, Liveness, "{}", self.unsettled());
+            steps_left -= 1;
+            if steps_left == MAX_WAIT_STEPS - DIFFERING_FILES_STEPS {
                 let nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
-                nodes.for_each(|node| node.restore_settings(&self.plan));
+                for node in nodes {
+                    node.restore_settings(&self.plan);
+                }
             }
             self.step()?;
         }
@@ -183,24 +189,25 @@ impl World {
         self.run_at_most(ms, |_| false).map(drop)
     }
 
-    /// Takes steps until the room is in a state, and returns whether it got there in time.
+    /// Runs the simulation until `is_reached` returns `true` or `timeout_ms` has elapsed. Returns whether the
+    /// condition was reached.
     pub(crate) fn run_at_most(
         &mut self,
-        ms: u64,
+        timeout_ms: u64,
         is_reached: impl Fn(&mut Self) -> bool,
     ) -> Result<bool, Violation> {
-        let end_ms = self.env.now_ms() + ms;
+        let end_ms = self.env.now_ms() + timeout_ms;
         self.run_until(|world| world.env.now_ms() >= end_ms || is_reached(world))?;
         Ok(is_reached(self))
     }
 
-    /// Takes steps for a random time.
-    pub(crate) fn run_between(&mut self, least_ms: u64, most_ms: u64) -> Result<(), Violation> {
-        let ms = self.env.rng.between(least_ms, most_ms);
+    /// Runs the simulation for a random duration between `min_ms` and `max_ms`.
+    pub(crate) fn run_between(&mut self, min_ms: u64, max_ms: u64) -> Result<(), Violation> {
+        let ms = self.env.rng.between(min_ms, max_ms);
         self.run_for(ms)
     }
 
-    /// The hosts of a replicated room.
+    /// Returns the simulated Raft cluster. Panics if the room does not use Raft.
     pub(crate) fn cluster(&mut self) -> &mut Cluster {
         let LogBackend::Nodes(cluster) = &mut self.backend else { unreachable!("the room is replicated") };
         cluster
@@ -223,13 +230,13 @@ impl World {
 
     fn step(&mut self) -> Result<(), Violation> {
         self.counts.steps += 1;
-        // Everything takes a number of steps, however long these are. While the room settles, steps
-        // must be short enough for its timeouts.
-        let most_ms = match self.activity {
+        // Every operation takes a certain number of steps, regardless of their duration. While the room
+        // settles, steps must be short enough that operations finish within its timeouts.
+        let max_ms = match self.activity {
             Activity::Faults => self.plan.step_ms,
             Activity::Nothing | Activity::Clients => self.plan.step_ms.min(HEALING_STEP_MS),
         };
-        let time = self.env.rng.below(most_ms + 1);
+        let time = self.env.rng.below(max_ms + 1);
         self.env.advance(time);
         self.run_store_logs()?;
         self.run_nodes()?;
@@ -242,7 +249,8 @@ impl World {
         Ok(())
     }
 
-    /// Advances the time to when something can happen: nothing can now.
+    /// Advances the clock to the next time at which an action may become possible. Called when no action is
+    /// possible.
     fn wait(&mut self) {
         let now = self.env.now_ms();
         let clients = self.clients.iter().filter_map(|client| match client.phase {
@@ -278,22 +286,22 @@ impl World {
         for (id, link) in &self.links {
             let node_slot = &self.node_slots[link.slot];
             let Some(node) = &node_slot.node else { continue };
-            let served =
+            let is_worker_running =
                 node.sim_workers[link.worker].stalled_until_ms <= now && node_slot.paused_until_ms <= now;
-            let awake = link.dead || self.clients[link.client].stalled_until_ms <= now;
-            if served && link.can_be_read(node) {
+            let can_take_output = link.dead || self.clients[link.client].stalled_until_ms <= now;
+            if is_worker_running && link.can_be_read(node) {
                 possible.push((20, Action::Read(*id)));
             }
-            if served && awake && link.can_be_written(node) {
+            if is_worker_running && can_take_output && link.can_be_written(node) {
                 possible.push((20, Action::Write(*id)));
-            } else if served && link.can_be_closed() {
+            } else if is_worker_running && link.can_be_closed() {
                 possible.push((4, Action::Close(*id)));
             }
         }
-        let open = self.accepting_nodes().next().is_some();
+        let has_accepting_node = self.accepting_nodes().next().is_some();
         for (number, client) in self.clients.iter().enumerate() {
             match client.phase {
-                Phase::Offline if open && client.connect_at_ms <= now => {
+                Phase::Offline if has_accepting_node && client.connect_at_ms <= now => {
                     possible.push((10, Action::Connect(number)));
                 }
                 Phase::Ready if client.retry_is_due(now) => possible.push((20, Action::Retry(number))),
@@ -335,7 +343,7 @@ impl World {
         }
     }
 
-    /// Slots of the nodes that accept clients.
+    /// Returns the indexes of the nodes that currently accept clients.
     fn accepting_nodes(&self) -> impl Iterator<Item = usize> + '_ {
         let open = |node_slot: &NodeSlot| node_slot.node.as_ref().is_some_and(Node::accepts_clients);
         self.node_slots.iter().enumerate().filter(move |(_, node_slot)| open(node_slot)).map(|(slot, _)| slot)
@@ -396,37 +404,38 @@ impl World {
         Ok(())
     }
 
-    /// Hands the client's output to its connection.
-    fn submit(&mut self, number: usize) {
-        let bytes = self.clients[number].take_output();
-        if let Some(link) = self.links.values_mut().find(|link| link.client == number && !link.dead) {
+    /// Moves the pending output of the client with index `client_index` to its connection.
+    fn submit(&mut self, client_index: usize) {
+        let bytes = self.clients[client_index].take_output();
+        if let Some(link) = self.links.values_mut().find(|link| link.client == client_index && !link.dead) {
             link.send(&bytes);
         }
     }
 
-    /// Ends the store's process. The next one starts after a while.
+    /// Stops the shared store and schedules its restart after a random delay.
     pub(crate) fn restart_store(&mut self) -> Result<(), Violation> {
         let LogBackend::Store(store) = &mut self.backend else { return Ok(()) };
         if !store.is_up() {
             return Ok(());
         }
         self.counts.restarts += 1;
-        let away = *self.env.rng.pick(&[10, 1_000, 8_000]);
-        let starts_at_ms = self.env.now_ms() + self.env.rng.below(away);
+        let max_downtime_ms = *self.env.rng.pick(&[10, 1_000, 8_000]);
+        let starts_at_ms = self.env.now_ms() + self.env.rng.below(max_downtime_ms);
         match store.restart(starts_at_ms, &mut self.env, &mut self.reference)? {
             Some(kept) => self.handle_log_loss(kept),
             None => Ok(()),
         }
     }
 
-    /// Handles a log that came back with only its first `kept` entries.
-    pub(crate) fn handle_log_loss(&mut self, kept: usize) -> Result<(), Violation> {
+    /// Updates the reference replica, the nodes and the clients after the log lost all but its first
+    /// `kept_entries` entries.
+    pub(crate) fn handle_log_loss(&mut self, kept_entries: usize) -> Result<(), Violation> {
         self.counts.losses += 1;
-        // Everything that clients saw before the loss must have been right.
+        // Check what the clients saw before the loss, while the reference replica still has the lost entries.
         for session in self.clients.iter().flat_map(|client| &client.sessions) {
             expected::check_session(session, false, &self.reference)?;
         }
-        self.reference.rewind(kept)?;
+        self.reference.rewind(kept_entries)?;
         let mut on_lost_node = vec![false; self.clients.len()];
         for (slot, node_slot) in self.node_slots.iter_mut().enumerate() {
             if node_slot.node.as_mut().is_some_and(|node| node.handle_log_loss(&self.reference)) {
@@ -459,7 +468,7 @@ impl World {
         self.next_link += 1;
     }
 
-    /// Handles connections that the workers want closed, and collects the workers' requests.
+    /// Marks the connections that workers have asked to close, and collects the workers' pending requests.
     pub(crate) fn collect_closing(&mut self) {
         for (slot, node_slot) in self.node_slots.iter_mut().enumerate() {
             let Some(node) = &mut node_slot.node else { continue };

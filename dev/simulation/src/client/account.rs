@@ -1,5 +1,5 @@
-//! The client's account: it registers a nick of its own, signs in with it again, and tries to take those
-//! of others.
+//! Account behavior of a simulated client. The client registers its own account, signs in to it, and tries to
+//! take the nicks of other accounts.
 
 use chat_state::{command::Target, event::EventKind, ids::Position, ids::ShardId};
 
@@ -10,12 +10,14 @@ use crate::{
     violation::{Violation, ensure},
 };
 
-/// The nick that only this client registers.
-fn account_of(number: usize) -> String {
-    format!("account{number}")
+/// Returns the name of the account that belongs to the client with the given number.
+fn account_of(client_number: usize) -> String {
+    format!("account{client_number}")
 }
 
 impl Client {
+    /// Switches to the nick of the client's own account and registers it if necessary, or tries to take the
+    /// nick of another account.
     pub(super) fn use_account(&mut self, registered: &[String], env: &mut Env) {
         let own = account_of(self.number);
         let others: Vec<&String> = registered.iter().filter(|name| **name != own).collect();
@@ -37,7 +39,7 @@ impl Client {
         format!("password-{}", self.number)
     }
 
-    /// Signs in to a new session now and then.
+    /// Signs in with `PASS` half of the time, if the client has an account.
     pub(super) fn sign_in(&mut self, env: &mut Env) {
         if self.is_registered && env.rng.one_in(2) {
             self.send_line(&format!("PASS {}:{}", account_of(self.number), self.password()));
@@ -48,23 +50,32 @@ impl Client {
         match &*line.command {
             "REGISTER" => self.is_registered |= line.param(0) == "SUCCESS",
             "464" => {
-                ensure!(self.phase != Phase::Registering, Identity, "the password of an account is wrong");
+                ensure!(
+                    self.phase != Phase::Registering,
+                    Identity,
+                    "the server rejected the correct account password"
+                );
             }
             _ => {}
         }
         Ok(())
     }
 
-    /// Whether this message waited for the client, which has another nick than its account's. Like history, it names
-    /// its sender as it was then.
+    /// Returns whether `line` is a direct message that was queued for the client's account while the client
+    /// used another nick.
+    ///
+    /// Like a history message, a queued message shows the nick that its sender had at the time.
     pub(super) fn has_waited(&self, line: &Line) -> bool {
         let is_to = |nick: &str| line.param(0).eq_ignore_ascii_case(nick);
         let is_own = line.source_user().is_some_and(|(nick, _)| nick == self.view.nick);
         self.phase != Phase::Resuming && !is_own && is_to(&account_of(self.number)) && !is_to(&self.view.nick)
     }
 
-    /// Checks that the history of a conversation with somebody who has an account has only messages
-    /// between the two. Messages that waited come unasked, and may be from anybody.
+    /// Checks that a batch of direct message history contains only messages between this client and the
+    /// target account.
+    ///
+    /// Messages that were queued for this client's account are exempt. The server sends them unrequested, and
+    /// they may come from any user.
     pub(super) fn check_conversation(
         &self,
         batch: &Batch,
@@ -81,12 +92,12 @@ impl Client {
             }
             for party in event.actor.into_iter().chain([*user]) {
                 let party = reference.client_of(party);
-                let is_either =
+                let is_participant =
                     party.is_none_or(|number| number == self.number || account_of(number) == batch.target);
                 ensure!(
-                    is_either,
+                    is_participant,
                     Identity,
-                    "the conversation with {} has a message of client {party:?}",
+                    "the conversation with {} contains a message from or to client {party:?}",
                     batch.target
                 );
             }
@@ -95,7 +106,7 @@ impl Client {
     }
 }
 
-/// Checks that nobody but its client ever got the nick of an account.
+/// Checks that the nick of a registered account was never given to a client other than the account's owner.
 pub(crate) fn check_accounts(reference: &ReferenceReplica) -> Result<(), Violation> {
     let mut registered = std::collections::BTreeSet::new();
     for event in reference.events(ShardId::DIRECTORY) {
@@ -110,7 +121,7 @@ pub(crate) fn check_accounts(reference: &ReferenceReplica) -> Result<(), Violati
                 ensure!(
                     owner.is_none_or(|number| account_of(number) == *nick),
                     Identity,
-                    "client {owner:?} got the nick {nick}, which is registered"
+                    "client {owner:?} got the nick {nick}, which belongs to another client's account"
                 );
             }
             _ => {}

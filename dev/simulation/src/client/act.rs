@@ -1,30 +1,31 @@
-//! Random commands that a client sends.
+//! Generates the random commands that a simulated client sends, and retries unacknowledged messages.
 
 use super::{Client, PendingMessage, Phase, RETRY_MS};
 use crate::env::Env;
 
 pub(crate) const CHANNELS: &[&str] = &["#a", "#Bee", "#c", "#lounge"];
-/// Maximum number of a client's messages that are not answered yet.
+/// Maximum number of unacknowledged messages per client.
 const MAX_PENDING: usize = 24;
-/// Maximum length of a line in bytes, without tags and line ending.
+/// Maximum length of an IRC line in bytes, excluding tags and the line ending.
 const LINE_BYTES: usize = 510;
 
 impl Client {
-    /// Sends a random command, as a person might.
-    pub(crate) fn act(&mut self, others: &[String], accounts: &[String], env: &mut Env) {
+    /// Sends a randomly chosen IRC command.
+    pub(crate) fn act(&mut self, online_nicks: &[String], accounts: &[String], env: &mut Env) {
         if std::mem::take(&mut self.quits_next) {
             return self.quit();
         }
         let channel = self.some_channel(env);
-        let known = channel.clone().filter(|channel| self.view.channels[channel].members.is_some());
+        let channel_with_members =
+            channel.clone().filter(|channel| self.view.channels[channel].members.is_some());
         match (env.rng.below(100), channel) {
             (0..=54, Some(channel)) => {
                 for _ in 0..env.rng.between(1, 3) {
                     self.send_message(&channel, env);
                 }
             }
-            (55..=64, _) if !others.is_empty() => {
-                let other = env.rng.pick(others).clone();
+            (55..=64, _) if !online_nicks.is_empty() => {
+                let other = env.rng.pick(online_nicks).clone();
                 if !other.eq_ignore_ascii_case(&self.view.nick) {
                     self.send_message(&other, env);
                 }
@@ -42,7 +43,9 @@ impl Client {
                 self.send_line(&format!("NICK {nick}"));
             }
             (78..=80, Some(channel)) => self.send_line(&format!("NAMES {channel}")),
-            (81..=87, _) if known.is_some() => self.moderate(&known.unwrap_or_default(), env),
+            (81..=87, _) if channel_with_members.is_some() => {
+                self.moderate(&channel_with_members.unwrap_or_default(), env)
+            }
             (88, _) => {
                 let message = self.new_text();
                 self.send_line(&if env.rng.one_in(2) {
@@ -57,7 +60,8 @@ impl Client {
             }
             (90, _) if env.rng.one_in(3) => self.quit(),
             (91..=93, Some(channel)) if self.kind.reads_history() => {
-                // The label tells which messages were sent before.
+                // The label carries the next message ID, which identifies the messages sent before this
+                // request.
                 let label =
                     if self.kind.labels { format!("@label=h{} ", self.next_id) } else { String::new() };
                 self.send_line(&format!("{label}CHATHISTORY LATEST {channel} * {}", env.rng.between(1, 60)));
@@ -98,7 +102,7 @@ impl Client {
         self.send_line(&line);
     }
 
-    /// A text that was never sent before.
+    /// Returns a message text that is unique across all clients and sessions.
     fn new_text(&mut self) -> String {
         self.texts += 1;
         format!("m{}.{}.{}", self.number, self.sessions.len(), self.texts)
@@ -111,12 +115,11 @@ impl Client {
         let mut text = self.new_text();
         self.session().sent.push(text.clone());
         if env.rng.one_in(6) {
-            // Some texts are as long as a line can be. The server cuts them to what fits behind the
-            // sender's prefix.
-            let line = "PRIVMSG  : ".len() + target.len() + text.len();
-            let most = if env.rng.one_in(3) { LINE_BYTES - line } else { 300 };
-            let least = if most == 300 { 0 } else { most - 20 };
-            let filler = env.rng.between(least as u64, most as u64);
+            // Some texts fill the whole line. The server truncates them to make room for the sender's prefix.
+            let used_bytes = "PRIVMSG  : ".len() + target.len() + text.len();
+            let max_filler = if env.rng.one_in(3) { LINE_BYTES - used_bytes } else { 300 };
+            let min_filler = if max_filler == 300 { 0 } else { max_filler - 20 };
+            let filler = env.rng.between(min_filler as u64, max_filler as u64);
             text = format!("{text} {}", "y".repeat(usize::try_from(filler).unwrap_or(0)));
         }
         let text = text.trim_end().to_owned();
@@ -133,8 +136,8 @@ impl Client {
         );
         self.send(id);
         if is_long && env.rng.one_in(3) {
-            // A message that is sent again stays the same under another nick, which leaves less
-            // space for its text.
+            // A longer nick leaves less room for the text. The server must still recognize a retry as the
+            // same message.
             let nick = self.new_nick(env);
             self.send_line(&format!("NICK {nick}-the-longer"));
         }
@@ -147,12 +150,12 @@ impl Client {
         self.send_line(&line);
     }
 
-    /// Sends all messages without an answer again, in order.
+    /// Resends all unacknowledged messages in their original order.
     pub(super) fn resend_pending(&mut self, env: &mut Env) {
-        let open: Vec<u64> = self.pending_messages.keys().copied().collect();
-        // A copy of a message that was refused may be accepted later, when its target nick exists.
-        self.session().reordered |= !open.is_empty();
-        for id in open {
+        let pending_ids: Vec<u64> = self.pending_messages.keys().copied().collect();
+        // The retry of a rejected message may be accepted later, once its target nick exists.
+        self.session().reordered |= !pending_ids.is_empty();
+        for id in pending_ids {
             if let Some(pending) = self.pending_messages.get_mut(&id) {
                 pending.sent_at_ms = env.now_ms();
             }

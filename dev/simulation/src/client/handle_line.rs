@@ -1,4 +1,4 @@
-//! How a client handles each line, and the checks that a line must pass.
+//! Handles each line that a client receives from the server, and checks it against the reference replica.
 
 use chat_state::{
     command::Target,
@@ -7,7 +7,7 @@ use chat_state::{
 };
 
 use super::{
-    Batch, Client, PendingMessage, Phase, SeenEvent, describe_event, first_word,
+    Batch, Client, LastSeenEvent, PendingMessage, Phase, SeenEvent, describe_event, first_word,
     line::{Line, Msgid},
 };
 use crate::{
@@ -27,7 +27,7 @@ impl Client {
             && batch.kind == "chathistory"
         {
             let msgid = line.msgid();
-            ensure!(msgid.is_some(), Reading, "a message of history has no msgid");
+            ensure!(msgid.is_some(), Reading, "a history message has no msgid");
             batch.history.extend(msgid.map(|msgid| (msgid.shard, msgid.position)));
             return Ok(());
         }
@@ -49,7 +49,7 @@ impl Client {
             "FAIL" => return self.handle_fail(line, env, reference),
             "NOTE" if line.param(1) == "DUPLICATE" => return self.handle_duplicate(line, reference),
             "ACK" => {
-                // Without echo-message, this acknowledges a message.
+                // Without `echo-message`, the server acknowledges a message with `ACK`.
                 if let Some(id) = self.labeled_message_id(line) {
                     self.acknowledged(id);
                 }
@@ -62,7 +62,7 @@ impl Client {
             }
             "366" => return self.handle_names_end(line.param(1), reference),
             "401" | "403" | "404" | "442" => self.refused(line),
-            // The reply to a KICK of an absent account, which is no event of the log.
+            // This is the reply to a `KICK` of an offline account. The log has no event for it.
             "NOTICE" if line.source_user() == Some(("ChanServ", "services")) => {}
             "PRIVMSG" | "NOTICE" if self.has_waited(line) => {}
             "JOIN" | "PART" | "KICK" | "NICK" | "QUIT" | "TOPIC" | "MODE" | "PRIVMSG" | "NOTICE" | "AWAY"
@@ -83,46 +83,46 @@ impl Client {
         self.check_source(nick, username, line, reference)?;
         self.note_position(line)?;
         if let Some(Msgid { stream, position, .. }) = line.tag("chatroom.dev/seen").and_then(Msgid::parse) {
-            let newest = self.newest.entry(stream).or_default();
-            if position > newest.0 {
-                *newest = (position, String::new());
+            let last = self.newest.entry(stream).or_default();
+            if position > last.position {
+                *last = LastSeenEvent { position, command: String::new() };
             }
         }
-        let place = line.param(0);
+        let target = line.param(0);
         let command = &*line.command;
-        let in_channel = place.trim_start_matches(['@', '+']).starts_with('#');
+        let in_channel = target.trim_start_matches(['@', '+']).starts_with('#');
         match command {
             "NICK" if self.is_known_nick_change(line) => {}
-            "NICK" => self.view.renamed(username, nick, place),
+            "NICK" => self.view.renamed(username, nick, target),
             "QUIT" => self.view.quit(username, nick),
             "JOIN" => {
-                // A JOIN that is repeated after a gap has no position of its own.
-                let again = self.kind.tags && line.msgid().is_none();
-                if !again {
-                    self.record(line, reference, &describe_event(command, username, place, ""))?;
+                // A `JOIN` that the server repeats after a gap has no position of its own.
+                let is_repeated = self.kind.tags && line.msgid().is_none();
+                if !is_repeated {
+                    self.record(line, reference, &describe_event(command, username, target, ""))?;
                 }
                 if nick == self.view.nick {
-                    self.newest_message.remove(&place.to_ascii_lowercase());
+                    self.newest_message.remove(&target.to_ascii_lowercase());
                 }
-                self.view.joined(place, nick);
+                self.view.joined(target, nick);
                 self.view.met(username, nick);
             }
             "PART" => {
-                self.record(line, reference, &describe_event(command, username, place, &text_of(line, 1)))?;
-                self.view.left_channel(place, nick);
+                self.record(line, reference, &describe_event(command, username, target, line.param(1)))?;
+                self.view.left_channel(target, nick);
             }
             "KICK" => {
-                self.record(line, reference, &describe_event(command, username, place, line.last()))?;
-                self.view.left_channel(place, line.param(1));
+                self.record(line, reference, &describe_event(command, username, target, line.last()))?;
+                self.view.left_channel(target, line.param(1));
             }
             "TOPIC" => {
-                self.record(line, reference, &describe_event(command, username, place, line.last()))?;
+                self.record(line, reference, &describe_event(command, username, target, line.last()))?;
             }
             "MODE" if in_channel => {
-                self.record(line, reference, &describe_event(command, username, place, ""))?;
+                self.record(line, reference, &describe_event(command, username, target, ""))?;
             }
             "PRIVMSG" | "NOTICE" => {
-                let shown = if in_channel { place } else { "" };
+                let shown = if in_channel { target } else { "" };
                 if !self.is_to_self(line) {
                     self.record(
                         line,
@@ -133,8 +133,8 @@ impl Client {
                 if username == self.session().username {
                     self.handle_echo(line)?;
                 }
-                if let (true, Some(msgid)) = (in_channel, line.msgid()) {
-                    self.newest_message.insert(place.to_ascii_lowercase(), msgid.position);
+                if in_channel && let Some(msgid) = line.msgid() {
+                    self.newest_message.insert(target.to_ascii_lowercase(), msgid.position);
                 }
             }
             _ => {}
@@ -142,7 +142,7 @@ impl Client {
         Ok(())
     }
 
-    /// Checks that the source is a user who can be there, under the nick that the client knows.
+    /// Checks that the sender of `line` is consistent with the client's view of nicks and channel members.
     fn check_source(
         &mut self,
         nick: &str,
@@ -151,10 +151,11 @@ impl Client {
         reference: &ReferenceReplica,
     ) -> Result<(), Violation> {
         if username == self.session().username {
-            // The nick of RESUME SUCCESS holds from some line of the batch on, even if the change
-            // itself is lost in a gap.
-            let gap = !self.session().gaps.is_empty();
-            if self.phase == Phase::Resuming && (nick == self.resumed_nick || line.command == "NICK" || gap) {
+            // The nick from `RESUME SUCCESS` takes effect at some line of the resume batch, even if the nick
+            // change itself was lost in a gap.
+            let has_gap = !self.session().gaps.is_empty();
+            let may_have_new_nick = nick == self.resumed_nick || line.command == "NICK" || has_gap;
+            if self.phase == Phase::Resuming && may_have_new_nick {
                 nick.clone_into(&mut self.view.nick);
             }
             ensure!(nick == self.view.nick, Identity, "the client's own nick is {:?}", self.view.nick);
@@ -170,9 +171,10 @@ impl Client {
             Identity,
             "the client knows {username} as {known:?}"
         );
-        let speaks = matches!(&*line.command, "PRIVMSG" | "NOTICE" | "PART" | "TOPIC" | "KICK" | "MODE");
+        let requires_membership =
+            matches!(&*line.command, "PRIVMSG" | "NOTICE" | "PART" | "TOPIC" | "KICK" | "MODE");
         let members = self.view.channel(line.param(0)).and_then(|channel| channel.members.as_ref());
-        if let (true, Some(members)) = (speaks, members) {
+        if requires_membership && let Some(members) = members {
             ensure!(
                 members.contains(nick) || reference.is_leaving(username),
                 Subscription,
@@ -193,8 +195,11 @@ impl Client {
         Ok(())
     }
 
-    /// Whether this is a nick change in a resume batch from before the client met the user. The
-    /// server cannot always know that: see the documentation of `chat_state::replay`.
+    /// Returns whether `line` is a replayed nick change that happened before the client shared a channel with
+    /// the user.
+    ///
+    /// The server cannot always filter these out during a resume. See the documentation of
+    /// `chat_state::replay`.
     fn is_known_nick_change(&self, line: &Line) -> bool {
         line.command == "NICK"
             && self.phase == Phase::Resuming
@@ -203,24 +208,24 @@ impl Client {
                 .is_some_and(|(nick, _)| nick != self.view.nick && !self.view.shares_channel(nick))
     }
 
-    /// Checks that streams never go back and that no event comes twice.
+    /// Records the stream position of `line`. Fails if the position moves backwards or the event is a
+    /// duplicate.
     fn note_position(&mut self, line: &Line) -> Result<(), Violation> {
         let Some(Msgid { stream, position, .. }) = line.msgid() else { return Ok(()) };
         let to_self = self.is_to_self(line);
-        let newest = self.newest.get(&stream);
-        let is_new = newest.is_none_or(|(newest, command)| {
-            // Several lines may have the same position: an AWAY comes with the JOIN of the same
-            // user, topics of several channels may come from one event, and a message to oneself
-            // comes with its echo.
-            let may_share_position = *command != line.command || line.command == "TOPIC" || to_self;
-            position > *newest || (position == *newest && may_share_position)
+        let last = self.newest.get(&stream);
+        let is_new = last.is_none_or(|last| {
+            // Several lines may share a position. An AWAY accompanies the JOIN of the same user, one event
+            // may set the topics of several channels, and a message to oneself arrives with its echo.
+            let may_share_position = last.command != line.command || line.command == "TOPIC" || to_self;
+            position > last.position || (position == last.position && may_share_position)
         });
-        ensure!(is_new, Subscription, "the event is not new: the stream was at {newest:?}");
-        self.newest.insert(stream, (position, line.command.clone()));
+        ensure!(is_new, Subscription, "the event is a duplicate or out of order: the stream was at {last:?}");
+        self.newest.insert(stream, LastSeenEvent { position, command: line.command.clone() });
         Ok(())
     }
 
-    /// Whether this is a direct message from the client to itself.
+    /// Returns whether `line` is a direct message from the client to itself.
     fn is_to_self(&self, line: &Line) -> bool {
         let own = line.source_user().is_some_and(|(nick, _)| nick == self.view.nick);
         own && line.param(0).eq_ignore_ascii_case(&self.view.nick)
@@ -231,14 +236,14 @@ impl Client {
         ensure!(
             msgid.is_some() == self.kind.tags,
             Subscription,
-            "a line has a msgid only with message-tags; this one has one: {}",
+            "a line must have a msgid if and only if message-tags is enabled (has a msgid: {})",
             msgid.is_some()
         );
         let shards = u16::try_from(reference.channels.len()).expect("shards are numbered by u16");
-        let place = line.param(0).trim_start_matches(['@', '+']);
+        let target = line.param(0).trim_start_matches(['@', '+']);
         let shard = match &msgid {
             Some(msgid) => msgid.shard,
-            None if place.starts_with('#') => channel_shard(&place.to_ascii_lowercase(), shards).0,
+            None if target.starts_with('#') => channel_shard(&target.to_ascii_lowercase(), shards).0,
             None => reference.user(&self.session().username).map_or(0, |user| home_shard(user, shards).0),
         };
         let position = msgid.map(|msgid| msgid.position);
@@ -246,13 +251,13 @@ impl Client {
         ensure!(
             !unreported_losses,
             Subscription,
-            "events that the client saw before were lost, and the server did not say so"
+            "the log lost events that the client had seen, and the server did not report it"
         );
         self.session().seen.entry(shard).or_default().push(SeenEvent { position, what: what.to_owned() });
         Ok(())
     }
 
-    /// Handles the echo of the client's own message.
+    /// Handles the echo of one of the client's own messages, which acknowledges that message.
     fn handle_echo(&mut self, line: &Line) -> Result<(), Violation> {
         let text = line.last().to_owned();
         let id = line.tag("chatroom.dev/id").and_then(|id| id.parse().ok());
@@ -260,13 +265,13 @@ impl Client {
         ensure!(
             id.is_some() == self.kind.ids || to_self,
             Deduplication,
-            "the echo must have an id if the message had one, and has {id:?}"
+            "an echo must have an ID if and only if the message had one, but its ID is {id:?}"
         );
         if let Some(pending) = id.and_then(|id| self.pending_messages.remove(&id)) {
             ensure!(
                 is_truncation_of(&text, &pending.text),
                 Deduplication,
-                "the id belongs to {:?}",
+                "the echoed message ID belongs to {:?}",
                 pending.text
             );
         }
@@ -285,10 +290,16 @@ impl Client {
         let at = Msgid::parse(line.param(3));
         let stored = at.and_then(|at| reference.event(ShardId(at.shard), Position(at.position)));
         if let Some(pending) = self.pending_messages.get(&id) {
-            let right = stored.is_some_and(
-                |event| matches!(&event.kind, EventKind::Message { message, .. } if is_truncation_of(&message.text, &pending.text)),
+            let is_same_message = stored.is_some_and(|event| match &event.kind {
+                EventKind::Message { message, .. } => is_truncation_of(&message.text, &pending.text),
+                _ => false,
+            });
+            ensure!(
+                is_same_message,
+                Deduplication,
+                "{:?} is not stored at the reported position",
+                pending.text
             );
-            ensure!(right, Deduplication, "{:?} is not stored there", pending.text);
             self.acknowledged(id);
         }
         Ok(())
@@ -303,7 +314,7 @@ impl Client {
         let id = line.param(2).parse::<u64>().ok();
         match (line.param(0), line.param(1)) {
             ("RESUME", "INVALID_TOKEN") if self.previous_token.is_some() => {
-                // An earlier attempt of this client may have arrived late and replaced the token.
+                // An earlier resume attempt by this client may have arrived late and replaced the token.
                 self.token = self.previous_token.take();
                 let token = self.token.clone().unwrap_or_default();
                 self.request_resume(&token, env);
@@ -315,31 +326,31 @@ impl Client {
                 ensure!(
                     since >= self.resume_window_ms || reference.has_lost() || is_displaced,
                     Identity,
-                    "the session must stay for {} ms but is gone after {since} ms",
+                    "the session must be resumable for {} ms but expired after {since} ms",
                     self.resume_window_ms
                 );
                 self.register(env);
             }
             ("RESUME", "TRY_AGAIN") => {}
-            ("RESUME", code) => ensure!(false, Subscription, "the server refused RESUME: {code}"),
+            ("RESUME", code) => ensure!(false, Subscription, "the server rejected RESUME: {code}"),
             (_, "ID_REUSED") => {
                 if let Some(pending) = id.and_then(|id| self.pending_messages.remove(&id)) {
                     check_reuse(&pending, reference)?;
                 }
             }
             ("PRIVMSG", "DUPLICATE_WINDOW" | "INVALID_ID" | "INVALID_TARGET") => {
-                ensure!(false, Deduplication, "the server refused the id");
+                ensure!(false, Deduplication, "the server rejected the message ID");
             }
             (_, "READ_ONLY" | "UNKNOWN_RESULT") if self.phase != Phase::Offline => {
                 if let Some(session) = self.sessions.last_mut() {
                     session.reordered = true;
                 }
-                let about = id.or_else(|| self.labeled_message_id(line));
-                let refused = self
-                    .pending_messages
-                    .iter_mut()
-                    .filter(|(id, _)| about.is_none_or(|about| about == **id));
-                refused.for_each(|(_, pending)| pending.refused = true);
+                let failed_id = id.or_else(|| self.labeled_message_id(line));
+                for (pending_id, pending) in &mut self.pending_messages {
+                    if failed_id.is_none_or(|failed_id| failed_id == *pending_id) {
+                        pending.refused = true;
+                    }
+                }
             }
             _ => {}
         }
@@ -376,7 +387,9 @@ impl Client {
         }
     }
 
-    /// Ends a resume: the server has sent everything that the client missed.
+    /// Completes a resume after the server has replayed all missed events.
+    ///
+    /// Resends unacknowledged messages, and requests `NAMES` for channels whose members are unknown.
     fn resumed(&mut self, env: &mut Env) -> Result<(), Violation> {
         self.view.nick.clone_from(&self.resumed_nick);
         self.phase = Phase::Ready;
@@ -408,20 +421,20 @@ impl Client {
                     Reading,
                     "NAMES does not list the client in {name}, where it is a member: {named:?}"
                 );
-                // The client left the channel within the gap.
+                // The client left the channel during the gap.
                 self.view.channels.remove(&name.to_ascii_lowercase());
             }
             return Ok(());
         };
         let members = members.clone();
-        let stranger = named.iter().find(|nick| !members.contains(*nick));
+        let unexpected = named.iter().find(|nick| !members.contains(*nick));
         ensure!(
-            stranger.is_none(),
+            unexpected.is_none(),
             Reading,
-            "NAMES lists {stranger:?} in {name}, but the client never saw the JOIN: {members:?}"
+            "NAMES lists {unexpected:?} in {name}, but the client never saw the JOIN: {members:?}"
         );
-        // NAMES does not list users who are leaving. Their QUIT is still to come, though somebody
-        // else may have the nick by now.
+        // NAMES omits users who are leaving. Their QUIT has yet to arrive, although another user may already
+        // have the nick.
         let missing =
             members.iter().find(|nick| !named.contains(*nick) && !self.may_be_leaving(nick, reference));
         let excused = missing.is_some_and(|nick| !reference_has_member(reference, name, nick));
@@ -433,8 +446,7 @@ impl Client {
         Ok(())
     }
 
-    /// Whether a user whom the client may know by this nick has no session any more, and the client
-    /// has not seen the QUIT.
+    /// Returns whether `nick` may refer to a user who has left, but whose `QUIT` the client has not seen yet.
     fn may_be_leaving(&self, nick: &str, reference: &ReferenceReplica) -> bool {
         let folded = nick.to_ascii_lowercase();
         if reference.directory.user_by_nick(&folded).is_none() {
@@ -452,36 +464,40 @@ impl Client {
         )
     }
 
-    /// Checks that messages sent before the request were answered before it.
+    /// Checks that the server replied to all earlier messages before it replied to a `CHATHISTORY` request.
     fn check_order(&self, batch: &Batch) -> Result<(), Violation> {
-        let asked = batch.label.as_ref().and_then(|label| label.strip_prefix('h')?.parse::<u64>().ok());
-        let mut before = self.pending_messages.range(..asked.unwrap_or_default());
-        let open = before.find(|(_, pending)| !pending.refused).map(|(id, _)| id);
+        let first_later_id =
+            batch.label.as_ref().and_then(|label| label.strip_prefix('h')?.parse::<u64>().ok());
+        let mut earlier = self.pending_messages.range(..first_later_id.unwrap_or_default());
+        let unacknowledged = earlier.find(|(_, pending)| !pending.refused).map(|(id, _)| id);
         ensure!(
-            open.is_none(),
+            unacknowledged.is_none(),
             Reading,
-            "history came before the answer to message {open:?}, which was sent earlier"
+            "history arrived before the reply to message {unacknowledged:?}, which was sent earlier"
         );
         Ok(())
     }
 
+    /// Checks that a batch of channel history matches the log and includes the latest message that the client
+    /// saw.
     fn check_history(&self, batch: &Batch, reference: &ReferenceReplica) -> Result<(), Violation> {
-        let of_target = channel_shard(&batch.target, reference.shards().last().map_or(1, |last| last.0));
-        let exists = |position: &u64| !reference.history.is_gone(of_target, Position(*position));
+        let target_shard = channel_shard(&batch.target, reference.shards().last().map_or(1, |last| last.0));
+        let exists = |position: &u64| !reference.history.is_gone(target_shard, Position(*position));
         let newest = self.newest_message.get(&batch.target).copied().filter(exists);
         let Some(&(shard, first)) = batch.history.first() else {
             ensure!(newest.is_none(), Reading, "history is empty, but the client saw {newest:?}");
             return Ok(());
         };
         let shard = ShardId(shard);
-        let of = |event: &chat_state::event::Event| match &event.kind {
+        let channel_of = |event: &chat_state::event::Event| match &event.kind {
             EventKind::Message { target: Target::Channel { channel, .. }, number, .. } if *number > 0 => {
                 Some(*channel)
             }
             _ => None,
         };
-        let channel = reference.event(shard, Position(first)).and_then(|event| of(event));
-        let all = reference.events(shard).iter().filter(|event| channel.is_some() && of(event) == channel);
+        let channel = reference.event(shard, Position(first)).and_then(|event| channel_of(event));
+        let all =
+            reference.events(shard).iter().filter(|event| channel.is_some() && channel_of(event) == channel);
         let received: Vec<u64> = batch.history.iter().map(|(_, position)| *position).collect();
         let expected: Vec<u64> = all
             .map(|event| event.position.0)
@@ -494,14 +510,14 @@ impl Client {
         Ok(())
     }
 
-    /// Handles the refusal of a message.
+    /// Handles an error numeric that permanently rejects a message, so that the message is not retried.
     fn refused(&mut self, line: &Line) {
         let id = match self.labeled_message_id(line) {
             Some(id) => Some(id),
             None if self.kind.labels => None,
             None => {
-                let about = line.param(1);
-                let same = |target: &str| target.eq_ignore_ascii_case(about);
+                let rejected_target = line.param(1);
+                let same = |target: &str| target.eq_ignore_ascii_case(rejected_target);
                 self.pending_messages.iter().find(|(_, pending)| same(&pending.target)).map(|(id, _)| *id)
             }
         };
@@ -510,7 +526,7 @@ impl Client {
         }
     }
 
-    /// Id of the message that a line answers, taken from the line's label.
+    /// Returns the ID of the message that `line` replies to, taken from its `labeled-response` label.
     fn labeled_message_id(&self, line: &Line) -> Option<u64> {
         let batch = line.tag("batch").and_then(|batch| self.batches.get(batch));
         let label = line.tag("label").or_else(|| batch?.label.as_deref())?;
@@ -518,13 +534,16 @@ impl Client {
     }
 }
 
-/// Whether a stored text is the text that was sent, or as much of it as fits into a line.
+/// Returns whether `stored` equals `sent` or is a truncated copy of it. The server truncates texts that do
+/// not fit in a line.
 fn is_truncation_of(stored: &str, sent: &str) -> bool {
     sent.starts_with(stored) && first_word(stored) == first_word(sent)
 }
 
-/// Checks that the server refused an id rightly. This client never gives one id to two texts, so
-/// the message that has the id must have another target by now.
+/// Checks that the server was right to reject a message with `ID_REUSED`.
+///
+/// The client never uses one ID for two texts. The rejection is therefore valid only if the target name
+/// refers to a different channel or user than it did for the first attempt.
 fn check_reuse(pending: &PendingMessage, reference: &ReferenceReplica) -> Result<(), Violation> {
     let stored = reference.stored(&pending.text);
     ensure!(
@@ -547,10 +566,6 @@ fn check_reuse(pending: &PendingMessage, reference: &ReferenceReplica) -> Result
         );
     }
     Ok(())
-}
-
-fn text_of(line: &Line, at: usize) -> String {
-    line.param(at).to_owned()
 }
 
 fn reference_has_member(reference: &ReferenceReplica, channel: &str, nick: &str) -> bool {

@@ -1,6 +1,7 @@
-//! Parser for lines from the server. It is independent of the server's own parser, so that the two
-//! check each other.
+//! Parser for IRC lines from the server. It is independent of the server's parser, so that a bug in either
+//! one is detected.
 
+/// A parsed IRC line.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Line {
     tags: Vec<(String, String)>,
@@ -9,7 +10,7 @@ pub(crate) struct Line {
     pub(crate) params: Vec<String>,
 }
 
-/// Position of an event: its stream, and its place there.
+/// A parsed `msgid` tag of the form `shard.lineage-position`, which locates an event in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Msgid {
     pub(crate) text: String,
@@ -19,7 +20,7 @@ pub(crate) struct Msgid {
 }
 
 impl Line {
-    /// Parses a line without its ending.
+    /// Parses an IRC line. `text` must not include the line ending.
     pub(crate) fn parse(text: &str) -> Self {
         let mut line = Self::default();
         let mut rest = text;
@@ -48,15 +49,15 @@ impl Line {
         self.tags.iter().find(|(name, _)| name == key).map(|(_, value)| &**value)
     }
 
-    pub(crate) fn param(&self, at: usize) -> &str {
-        self.params.get(at).map_or("", |param| param)
+    pub(crate) fn param(&self, index: usize) -> &str {
+        self.params.get(index).map_or("", |param| param)
     }
 
     pub(crate) fn last(&self) -> &str {
         self.params.last().map_or("", |param| param)
     }
 
-    /// Nick and user name of the source; `None` if it is a server.
+    /// Returns the nick and username of the line's source, or `None` if the source is a server.
     pub(crate) fn source_user(&self) -> Option<(&str, &str)> {
         let (nick, rest) = self.source.split_once('!')?;
         Some((nick, rest.split_once('@')?.0))
@@ -80,7 +81,7 @@ impl Msgid {
     }
 }
 
-/// Shard and lineage from the name of a stream.
+/// Parses a stream name of the form `shard.lineage` into its two numbers. Invalid parts become 0.
 pub(crate) fn shard_and_lineage(stream: &str) -> (u16, u32) {
     let (shard, lineage) = stream.split_once('.').unwrap_or_default();
     (shard.parse().unwrap_or_default(), lineage.parse().unwrap_or_default())

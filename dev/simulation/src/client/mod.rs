@@ -1,5 +1,5 @@
-//! A simulated client. It sends real IRC lines, records everything that it receives, and reports
-//! violations.
+//! A simulated IRC client. It sends real IRC lines, records the events that it receives, and reports
+//! invariant violations.
 
 mod account;
 mod act;
@@ -20,9 +20,10 @@ pub(crate) use self::{
 };
 use crate::{env::Env, reference::ReferenceReplica, rng::Rng, violation::Violation};
 
-/// A message without an answer is sent again after this time, with the same id.
+/// Time after which an unacknowledged message is sent again with the same message ID.
 const RETRY_MS: u64 = 3_000;
 
+/// The state of a client's connection to the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Offline,
@@ -31,62 +32,81 @@ pub(crate) enum Phase {
     Ready,
 }
 
+/// A simulated IRC client that checks every line from the server.
 pub(crate) struct Client {
     number: usize,
     kind: Capabilities,
     pub(crate) phase: Phase,
-    /// One for each registration; the last is the current one.
+    /// The client's sessions, one per IRC registration. The last session is the current one.
     pub(crate) sessions: Vec<ClientSession>,
     pub(crate) view: View,
     resume_window_ms: u64,
-    /// The client's own nick is an account.
+    /// Whether the client has registered its account with the `REGISTER` command.
     is_registered: bool,
     token: Option<String>,
-    /// The token before. It is valid until the newest one is confirmed.
+    /// The previous resume token, which stays valid until the latest token is confirmed.
     previous_token: Option<String>,
-    /// Newest position seen in each stream, and the command of its line.
-    newest: BTreeMap<String, (u64, String)>,
-    /// The last gap that was reported in each shard: the lineage and the position at which the
-    /// stream continues.
-    reported_gaps: BTreeMap<u16, (u32, u64)>,
-    /// Newest message in each channel that the client is in.
+    /// The latest event seen in each stream, keyed by stream name (`shard.lineage`).
+    newest: BTreeMap<String, LastSeenEvent>,
+    /// The latest `RESUME GAP` that the server reported for each shard.
+    reported_gaps: BTreeMap<u16, ReportedGap>,
+    /// Position of the latest message seen in each joined channel, keyed by lowercase channel name.
     newest_message: BTreeMap<String, u64>,
     batches: BTreeMap<String, Batch>,
-    /// Messages without an answer, by id.
+    /// Sent messages that the server has not acknowledged yet, keyed by message ID.
     pending_messages: BTreeMap<u64, PendingMessage>,
     next_id: u64,
     texts: u64,
-    /// The server confirmed the session on this connection.
+    /// Whether the server has confirmed the registration or resume on the current connection.
     attached: bool,
-    /// A gap was reported, and the client has not received its channels again yet.
+    /// Whether the server reported missed events (`RESUME GAP`) and has not yet resent the client's channel
+    /// list.
     gap_reported: bool,
-    /// Time since which the session has no connection, as far as the client knows.
+    /// Time at which the session lost its connection, as far as the client knows.
     cut_at_ms: u64,
-    /// Time at which the server ended the current connection. The client may notice later.
+    /// Time at which the server closed the current connection, or `None` if it has not. The client may notice
+    /// the close later.
     ended_at_ms: Option<u64>,
     resumed_nick: String,
     nicks_tried: u64,
     pub(crate) connect_at_ms: u64,
-    /// The client does not read or write until then.
+    /// Time until which the client neither reads nor writes.
     pub(crate) stalled_until_ms: u64,
-    /// Its next command is QUIT.
+    /// Whether the client's next command will be `QUIT`.
     pub(crate) quits_next: bool,
     output: Vec<u8>,
     input: Vec<u8>,
 }
 
+/// The latest event that a client has seen in a stream.
+#[derive(Debug, Default)]
+struct LastSeenEvent {
+    position: u64,
+    /// The IRC command of the event's line, or an empty string if the client knows only the position.
+    command: String,
+}
+
+/// A range of missed events that the server reported with `RESUME GAP`.
+struct ReportedGap {
+    lineage: u32,
+    /// Position of the first event after the gap.
+    next_position: u64,
+}
+
+/// A sent message that the server has not acknowledged yet.
 struct PendingMessage {
     target: String,
     text: String,
     sent_at_ms: u64,
-    /// The message was refused for now, and is sent again.
+    /// Whether the server rejected the message with a transient error, so that the client will retry it.
     refused: bool,
 }
 
+/// An IRCv3 batch that the server has started but not finished.
 struct Batch {
     kind: String,
     label: Option<String>,
-    /// Shard and position of each message in a history batch.
+    /// The shard and position of each message received so far, if this is a `chathistory` batch.
     history: Vec<(u16, u64)>,
     target: String,
 }
@@ -94,7 +114,7 @@ struct Batch {
 impl Client {
     pub(crate) fn new(number: usize, resume_window_ms: u64, rng: &mut Rng) -> Self {
         let extras = u8::try_from(rng.below(64)).unwrap_or(0);
-        let kind = match if number == 0 { 0 } else { rng.below(4) } {
+        let capabilities = match if number == 0 { 0 } else { rng.below(4) } {
             0 | 1 => Capabilities {
                 resume: true,
                 ids: true,
@@ -119,7 +139,7 @@ impl Client {
         };
         Self {
             number,
-            kind,
+            kind: capabilities,
             phase: Phase::Offline,
             sessions: Vec::new(),
             view: View::default(),
@@ -149,14 +169,14 @@ impl Client {
     }
 
     pub(crate) fn session(&mut self) -> &mut ClientSession {
-        self.sessions.last_mut().expect("a client registers before it speaks")
+        self.sessions.last_mut().expect("a client registers before it sends other commands")
     }
 
     pub(crate) fn take_output(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.output)
     }
 
-    /// Whether the client is connected and waits for nothing.
+    /// Returns whether the client is registered, has nothing left to send, and is not waiting for any reply.
     pub(crate) fn is_settled(&self) -> bool {
         self.phase == Phase::Ready
             && self.pending_messages.is_empty()
@@ -174,7 +194,8 @@ impl Client {
         self.output.extend_from_slice(b"\r\n");
     }
 
-    /// Registers or resumes on a new connection.
+    /// Handles a new connection: resumes the session if the client has a resume token, and registers
+    /// otherwise.
     pub(crate) fn connected(&mut self, env: &mut Env) {
         self.ended_at_ms = None;
         self.input.clear();
@@ -199,11 +220,12 @@ impl Client {
 
     fn request_resume(&mut self, token: &str, env: &mut Env) {
         let seen: Vec<String> =
-            self.newest.iter().map(|(stream, (position, _))| format!("{stream}-{position}")).collect();
+            self.newest.iter().map(|(stream, last)| format!("{stream}-{}", last.position)).collect();
         if seen.is_empty() {
             self.send_line(&format!("RESUME {token} *"));
         } else if !self.output.ends_with(b"\r\n") {
-            // Capability negotiation is over, so the server acts on the first line.
+            // Capability negotiation has finished, so the server acts on the first `RESUME` line. All
+            // positions must be in that line.
             self.send_line(&format!("RESUME {token} {}", seen.join(",")));
         } else {
             let (first, more) = seen.split_at(1 + env.rng.index(seen.len()));
@@ -214,7 +236,7 @@ impl Client {
         }
     }
 
-    /// Registers as a new user.
+    /// Starts a new session by registering with `NICK` and `USER`.
     fn register(&mut self, env: &mut Env) {
         if let Some(session) = self.sessions.last_mut() {
             session.over = true;
@@ -244,20 +266,20 @@ impl Client {
 
     fn new_nick(&mut self, env: &mut Env) -> String {
         self.nicks_tried += 1;
-        // Some nicks are wanted by several clients. Somebody who signs in would share the user of an earlier
-        // session that still has the nick.
+        // Clients sometimes compete for the same nick. Clients with an account do not: after signing in, they
+        // would share the user of an earlier session that still has the nick.
         if !self.is_registered && env.rng.one_in(4) {
             return (*env.rng.pick(&["fox", "Owl", "hare"])).to_owned();
         }
         format!("n{}x{}", self.number, self.nicks_tried)
     }
 
-    /// Notes that the server ends the connection.
+    /// Records the time at which the server closed the connection.
     pub(crate) fn ended(&mut self, env: &Env) {
         self.ended_at_ms = Some(env.now_ms());
     }
 
-    /// Handles the loss of the connection, whatever its reason.
+    /// Resets the connection state after a disconnect, and schedules the reconnect.
     pub(crate) fn disconnected(&mut self, env: &mut Env) {
         self.phase = Phase::Offline;
         self.view.clear_partial_names();
@@ -271,13 +293,15 @@ impl Client {
         if std::mem::take(&mut self.attached) {
             self.cut_at_ms = self.ended_at_ms.unwrap_or_else(|| env.now_ms());
         }
-        if let (Some(session), false) = (self.sessions.last_mut(), self.pending_messages.is_empty()) {
-            // A message may have been refused and the answer lost. It is then stored after later
-            // ones.
+        if let Some(session) = self.sessions.last_mut()
+            && !self.pending_messages.is_empty()
+        {
+            // The server may have rejected a pending message, and the reply may be lost. The retry is then
+            // stored after later messages.
             session.reordered = true;
         }
-        let over = self.sessions.last().is_some_and(|session| session.over);
-        if self.token.is_none() || over {
+        let has_ended = self.sessions.last().is_some_and(|session| session.over);
+        if self.token.is_none() || has_ended {
             self.token = None;
             if let Some(session) = self.sessions.last_mut() {
                 session.over = true;
@@ -293,7 +317,7 @@ impl Client {
         self.connect_at_ms = env.now_ms() + wait;
     }
 
-    /// Handles bytes from the server.
+    /// Buffers bytes received from the server, and handles each complete line.
     pub(crate) fn receive(
         &mut self,
         bytes: &[u8],

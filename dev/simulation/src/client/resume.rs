@@ -1,9 +1,9 @@
-//! How a client handles the replies to RESUME, and the checks of the gaps that they report.
+//! Handles the server's replies to `RESUME`, and checks the gaps (ranges of missed events) that they report.
 
 use chat_state::ids::{Position, ShardId, channel_shard};
 
 use super::{
-    Client,
+    Client, ReportedGap,
     line::{Line, Msgid, shard_and_lineage},
 };
 use crate::{
@@ -47,17 +47,19 @@ impl Client {
         reference: &ReferenceReplica,
     ) -> Result<(), Violation> {
         self.session().unreported_losses.remove(&oldest.shard);
-        self.reported_gaps.insert(oldest.shard, (shard_and_lineage(&oldest.stream).1, oldest.position));
+        let (_, lineage) = shard_and_lineage(&oldest.stream);
+        self.reported_gaps.insert(oldest.shard, ReportedGap { lineage, next_position: oldest.position });
         if reference.has_lost() {
-            // The server does not say which of the two reasons the gap has.
+            // The server does not say whether the events were lost from the log or evicted from the replay
+            // buffer.
             self.view.invalidate();
         } else {
             self.check_gap(oldest, reference)?;
         }
         let shards = u16::try_from(reference.channels.len()).expect("shards are numbered by u16");
         let session = self.session();
-        let so_far = session.seen.get(&oldest.shard).map_or(0, Vec::len);
-        session.gaps.entry(oldest.shard).or_default().push((so_far, oldest.position));
+        let events_before_gap = session.seen.get(&oldest.shard).map_or(0, Vec::len);
+        session.gaps.entry(oldest.shard).or_default().push((events_before_gap, oldest.position));
         for (name, channel) in &mut self.view.channels {
             if channel_shard(name, shards).0 == oldest.shard {
                 channel.invalidate();
@@ -68,29 +70,30 @@ impl Client {
         Ok(())
     }
 
-    /// Checks that there is a gap.
-    fn check_gap(&self, oldest: &Msgid, reference: &ReferenceReplica) -> Result<(), Violation> {
+    /// Checks that a gap reported by the server is real: the replay buffer no longer has all the events that
+    /// the client missed.
+    fn check_gap(&self, gap_end: &Msgid, reference: &ReferenceReplica) -> Result<(), Violation> {
         let seen = |shard: u16| {
             let of_shard = self.newest.iter().filter(|(stream, _)| shard_and_lineage(stream).0 == shard);
-            of_shard.map(|(_, (position, _))| *position).max().unwrap_or_default()
+            of_shard.map(|(_, last)| last.position).max().unwrap_or_default()
         };
-        let (shard, at) = (ShardId(oldest.shard), Position(oldest.position));
+        let (shard, at) = (ShardId(gap_end.shard), Position(gap_end.position));
         let gone = |shard: ShardId| reference.replay_buffer(shard).oldest().0 > seen(shard.0) + 1;
         let is_gone = gone(shard) || gone(ShardId::DIRECTORY);
         ensure!(
             is_gone,
             Subscription,
-            "there is no gap: every event since {} is still kept",
-            seen(oldest.shard)
+            "the server reported a gap, but the replay buffer has every event since {}",
+            seen(gap_end.shard)
         );
-        // An event that is still to come may get a later lineage than the node knew.
+        // A future event may get a later lineage than the node knew of.
         let lineages = [at, Position(at.0 - 1)].map(|at| reference.lineage_at(shard, at).0);
-        let named = shard_and_lineage(&oldest.stream).1;
+        let reported_lineage = shard_and_lineage(&gap_end.stream).1;
         ensure!(
-            lineages.contains(&named),
+            lineages.contains(&reported_lineage),
             Subscription,
             "{} must belong to one of the lineages {lineages:?}",
-            oldest.text
+            gap_end.text
         );
         Ok(())
     }

@@ -1,55 +1,62 @@
-//! Record of what a client sent and saw in one session, over all its connections.
+//! Records what a client sent and received in one session, which may span several connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An event as a client sees it. Events are recorded and compared in this form.
+/// An event that a client received, in the form in which it is compared with the expected events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SeenEvent {
-    /// Position in the shard; a client without message-tags does not see it.
+    /// The event's position in its shard, or `None` if the client has not enabled `message-tags`.
     pub(crate) position: Option<u64>,
-    /// Command, user name of the actor, target, text.
+    /// The IRC command, the sender's username, the target and the text, separated by spaces.
     pub(crate) what: String,
 }
 
+/// The record of what a client sent and received in one session.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientSession {
     pub(crate) username: String,
-    /// The server has welcomed the client.
+    /// Whether the server has completed the registration with `RPL_WELCOME`.
     pub(crate) registered: bool,
-    /// The session is over: the client will see nothing more.
+    /// Whether the session has ended, so that it will receive no more events.
     pub(crate) over: bool,
     pub(crate) kind: Capabilities,
-    /// By channel shard, in the order in which the events came.
+    /// The events received from each channel shard, in order of arrival.
     pub(crate) seen: BTreeMap<u16, Vec<SeenEvent>>,
-    /// Reported gaps of each shard: the number of events that the client had seen by then, and the
-    /// position before which events are missing.
+    /// The gaps (ranges of missed events) that the server reported for each shard.
+    ///
+    /// Each pair holds the number of events received before the gap, and the position of the first event
+    /// after it.
     pub(crate) gaps: BTreeMap<u16, Vec<(usize, u64)>>,
-    /// The connection ended after a gap was reported and before the client received its channels
-    /// again, so it does not know them.
+    /// Whether the client may not know which channels it is in.
+    ///
+    /// This happens if it disconnects after a `RESUME GAP`, before the server has resent its channels.
     pub(crate) membership_unknown: bool,
-    /// Shards in which the client saw entries that were lost, and was not told so yet.
+    /// Shards that lost events which the client had already seen. A shard is removed when the server reports
+    /// the loss to the client.
     pub(crate) unreported_losses: BTreeSet<u16>,
-    /// The client saw lost entries without their positions, so its events cannot be compared.
+    /// Whether the session's events cannot be compared with the log. This is set if the log lost entries and
+    /// the client, without `message-tags`, cannot tell which events they were.
     pub(crate) unverifiable: bool,
-    /// First words of its acknowledged messages. No other client ever sends them.
+    /// The first word of each message that the server acknowledged. The first word is unique across all
+    /// clients.
     pub(crate) acknowledged: Vec<String>,
-    /// First words of its messages, in the order in which they were first sent.
+    /// The first word of each message that the client sent, in the order of the first attempts.
     pub(crate) sent: Vec<String>,
-    /// A message was refused and sent again later, so the client itself changed the order of its
-    /// messages.
+    /// Whether the client's retries may have changed the order in which its messages were stored.
     pub(crate) reordered: bool,
 }
 
-/// Capabilities that decide what a client sees.
+/// The IRCv3 capabilities that a client requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Capabilities {
     pub(crate) resume: bool,
-    /// `chatroom.dev/id`
+    /// Whether the client requests `chatroom.dev/id`, which lets the server deduplicate retried messages.
     pub(crate) ids: bool,
     pub(crate) echo: bool,
     pub(crate) labels: bool,
     pub(crate) tags: bool,
-    /// Bits for standard capabilities that change lines but not which events a client sees.
+    /// Bit set of further standard capabilities, such as `server-time`. They affect the lines that a client
+    /// receives, but not which events it sees.
     pub(crate) extras: u8,
 }
 
@@ -84,12 +91,12 @@ impl Capabilities {
     }
 }
 
-/// The text in which an event is recorded.
-pub(crate) fn describe_event(command: &str, username: &str, place: &str, text: &str) -> String {
-    format!("{command} {username} {} {text}", place.to_ascii_lowercase())
+/// Formats an event as a string, so that received and expected events can be compared.
+pub(crate) fn describe_event(command: &str, username: &str, target: &str, text: &str) -> String {
+    format!("{command} {username} {} {text}", target.to_ascii_lowercase())
 }
 
-/// The word that identifies a text. The server may cut off what follows.
+/// Returns the first word of `text`. It identifies a message even if the server has truncated the rest.
 pub(crate) fn first_word(text: &str) -> &str {
     text.split(' ').next().unwrap_or_default()
 }

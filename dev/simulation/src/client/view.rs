@@ -1,30 +1,31 @@
-//! A client's view of its channels, from nothing but the lines that it received.
+//! A client's view of its channels and their members, built only from the lines that it received.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct View {
     pub(crate) nick: String,
-    /// By case-folded name.
+    /// The joined channels, keyed by lowercase name.
     pub(crate) channels: BTreeMap<String, Channel>,
-    /// Nick of each user whom the client met in a channel, by user name.
+    /// The nick of each user who shares a channel with the client, keyed by username.
     names: BTreeMap<String, String>,
-    /// User names whose QUIT the client has seen.
+    /// The usernames of all users whose `QUIT` the client has seen.
     pub(crate) left: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Channel {
-    /// Nicks; `None` until NAMES was answered.
+    /// The nicks of the channel's members, or `None` until the `NAMES` reply is complete.
     pub(crate) members: Option<BTreeSet<String>>,
-    /// Nicks of an answer to NAMES that is still incomplete.
+    /// The nicks received so far in an incomplete `NAMES` reply.
     pub(crate) named: BTreeSet<String>,
-    /// The client was shown as a member, and has lost nothing since that may have been its leaving.
+    /// Whether the client is certain to be a member: it saw its own `JOIN` and has not missed any events
+    /// since.
     pub(crate) confirmed: bool,
 }
 
 impl Channel {
-    /// Forgets who is in the channel.
+    /// Marks the channel's member list as unknown.
     pub(crate) fn invalidate(&mut self) {
         self.members = None;
         self.named.clear();
@@ -33,7 +34,7 @@ impl Channel {
 }
 
 impl View {
-    /// Forgets all users and members: they may belong to another history.
+    /// Clears all known users and channel members, because they may stem from log entries that were lost.
     pub(crate) fn invalidate(&mut self) {
         self.channels.values_mut().for_each(Channel::invalidate);
         self.names.clear();
@@ -44,14 +45,14 @@ impl View {
         self.channels.get_mut(&name.to_ascii_lowercase())
     }
 
-    /// Drops incomplete answers to NAMES. Their rest will not come.
+    /// Discards incomplete `NAMES` replies, which will never be completed after a disconnect.
     pub(crate) fn clear_partial_names(&mut self) {
         for channel in self.channels.values_mut() {
             channel.named.clear();
         }
     }
 
-    /// The nick by which the client knows this user now.
+    /// Returns the last known nick of the user with the given username.
     pub(crate) fn nick_of(&self, username: &str) -> Option<&str> {
         self.names.get(username).map(String::as_str)
     }
@@ -60,7 +61,7 @@ impl View {
         self.members().any(|members| members.contains(nick))
     }
 
-    /// Whether the client knows all members of all its channels.
+    /// Returns whether the client knows the members of all its channels.
     pub(crate) fn is_complete(&self) -> bool {
         self.channels.values().all(|channel| channel.members.is_some())
     }
@@ -73,7 +74,7 @@ impl View {
         self.channels.values_mut().filter_map(|channel| channel.members.as_mut())
     }
 
-    /// Notes the nick of a user, if the user is in a channel with the client.
+    /// Records the nick of a user who shares a channel with the client. Does nothing for other users.
     pub(crate) fn met(&mut self, username: &str, nick: &str) {
         if self.shares_channel(nick) {
             self.names.insert(username.to_owned(), nick.to_owned());
@@ -102,7 +103,8 @@ impl View {
         self.forget_unshared_users();
     }
 
-    /// Forgets users who share no channel with the client any more. They may have any nick by now.
+    /// Forgets the nicks of users who no longer share a channel with the client, because the client will not
+    /// see their nick changes.
     pub(crate) fn forget_unshared_users(&mut self) {
         let shared: BTreeSet<String> = self.members().flatten().cloned().collect();
         self.names.retain(|_, nick| shared.contains(nick));

@@ -1,7 +1,10 @@
-//! Checks of what the disks would hold if the power of all hosts failed now: a node can start from each, it has its
-//! member's last vote, and a majority has each committed entry.
+//! Checks what the disks would contain if all hosts lost power at this moment:
 //!
-//! Each check recovers a copy of a disk with the real code, so only some of the entries are checked.
+//! - A node can start from each disk.
+//! - Each disk has its member's latest vote.
+//! - Each committed entry is on a quorum of disks.
+//!
+//! Each check runs the real recovery code on a copy of a disk, so only a sample of the entries is checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,9 +22,10 @@ use crate::violation::{Checker, Violation, ensure};
 
 #[derive(Default)]
 pub(super) struct DiskChecker {
-    /// For each member and shard, the last vote that Raft took to be on the disk.
+    /// The latest vote that Raft considered durable, for each member and shard.
     votes: BTreeMap<(MemberId, ShardId), Vote>,
-    /// Members whose disks were lost, corrupted or put back. They count as having every entry.
+    /// IDs of the members whose disks were deliberately lost, corrupted or rolled back. The checks assume
+    /// that these members have every entry.
     pub(super) excused: BTreeSet<u64>,
 }
 
@@ -30,7 +34,8 @@ impl DiskChecker {
         self.excused.insert(member.0);
     }
 
-    /// Records the votes of a node after its turn. None may be earlier than one before, also of an earlier process.
+    /// Records the node's current Raft votes, and checks that no vote has moved backwards, even across
+    /// restarts.
     pub(super) fn check_votes(&mut self, slot: usize, node: &Node) -> Result<(), Violation> {
         for (shard, group) in node.shards().zip(&node.groups) {
             let vote = group.raft.metrics().borrow_watched().vote;
@@ -39,9 +44,9 @@ impl DiskChecker {
                 && !self.excused.contains(&node.me.0)
                 && let Some(before) = self.votes.insert((node.me, shard), vote)
             {
-                let holds = includes(vote, before);
+                let is_monotonic = includes(vote, before);
                 ensure!(
-                    holds,
+                    is_monotonic,
                     Raft,
                     "the vote of node {slot} in shard {shard} went back from {before} to {vote}"
                 );
@@ -50,7 +55,7 @@ impl DiskChecker {
         Ok(())
     }
 
-    /// Checks the last entry of a shard that a node has applied.
+    /// Checks that the last entry that `node` applied in `shard` is durable on a quorum of disks.
     pub(super) fn check_committed(
         &self,
         node: &Node,
@@ -59,7 +64,7 @@ impl DiskChecker {
     ) -> Result<(), Violation> {
         let group = &node.groups[usize::from(shard.0)];
         let Some((_, applied)) = group.state_machine.last_included() else { return Ok(()) };
-        // The leader may have counted by a membership that is not committed yet.
+        // The leader may have computed the quorum from a membership that is not committed yet.
         let memberships: [&Membership; 2] = [applied.membership.membership(), &group.membership()];
         let mut holders = self.excused.clone();
         for (slot, host) in hosts.iter().enumerate() {
@@ -69,15 +74,18 @@ impl DiskChecker {
                 return Ok(());
             }
         }
-        let what = format!(
+        let message = format!(
             "entry {} of shard {shard} is committed, but only on the disks of {holders:?} of {:?}",
             applied.last,
             memberships[0].get_joint_config()
         );
-        Err(Violation::new(Checker::Raft, what))
+        Err(Violation::new(Checker::Raft, message))
     }
 
-    /// Returns what a node would recover from the disk; `None` if that holds no member, or an excused one.
+    /// Checks that a node could recover from the host's disk after a power failure, and returns the recovered
+    /// data.
+    ///
+    /// Returns `None` if the disk belongs to no member, or if its data was deliberately lost or damaged.
     pub(super) fn check_disk(&self, slot: usize, host: &SimHost) -> Result<Option<DataDir>, Violation> {
         let disk = host.faulty_disk.flushed_copy().disk();
         let identity = Identity::read(&*disk).ok().flatten();
@@ -96,7 +104,7 @@ impl DiskChecker {
             return Err(unusable(error));
         }
         load_snapshots(&found.store, identity.shards).map_err(|error| unusable(&error))?;
-        // Opening has completed the removal of a former member's data.
+        // Opening the directory finished deleting the data of a former member.
         if found.report.end.is_none() {
             return Ok(None);
         }
@@ -113,9 +121,10 @@ impl DiskChecker {
     }
 }
 
-/// Whether a member with this vote keeps the promise of an earlier one.
+/// Returns whether a member can move from the Raft vote `earlier` to `vote` without retracting its earlier
+/// vote.
 fn includes(vote: Vote, earlier: Vote) -> bool {
-    // A member follows the leader of a term, whomever it voted for.
+    // A member follows the leader of a term, regardless of whom it voted for.
     vote >= earlier || vote.leader_id == earlier.leader_id
 }
 

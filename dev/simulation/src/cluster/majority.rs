@@ -1,4 +1,5 @@
-//! The voters of a shard: how far each has got, which are a majority, and whether they can write.
+//! Queries about a shard's Raft voters: their progress, whether they form a quorum, and whether they can
+//! commit writes.
 
 use std::{
     collections::BTreeSet,
@@ -11,8 +12,8 @@ use chat_state::{entry::Entry, ids::ShardId};
 
 use super::Cluster;
 
-pub(super) fn is_majority(members: &BTreeSet<u64>, of: &Membership) -> bool {
-    of.get_joint_config().iter().all(|voters| voters.intersection(members).count() * 2 > voters.len())
+pub(super) fn is_majority(members: &BTreeSet<u64>, membership: &Membership) -> bool {
+    membership.get_joint_config().iter().all(|voters| voters.intersection(members).count() * 2 > voters.len())
 }
 
 impl Cluster {
@@ -20,7 +21,8 @@ impl Cluster {
         self.hosts[slot].process.as_ref()?.control.node()
     }
 
-    /// The slots of a shard's leader and of its other voters, if it has a leader.
+    /// Returns the host indexes of the shard's leader and of its other voters, or `None` if the shard has no
+    /// leader.
     pub(crate) fn voters(&self, shard: ShardId) -> Option<(usize, Vec<usize>)> {
         let nodes: Vec<_> = (0..self.hosts.len()).filter_map(|slot| Some((slot, self.node(slot)?))).collect();
         let led = nodes.iter().filter_map(|(slot, node)| {
@@ -33,7 +35,8 @@ impl Cluster {
         Some((leader, others.map(|(slot, _)| *slot).collect()))
     }
 
-    /// Whether these nodes are a majority of a shard in every membership that one of them knows.
+    /// Returns whether the nodes on the given hosts form a quorum of `shard` in every membership that any of
+    /// them knows.
     pub(crate) fn is_majority(&self, slots: &[usize], shard: ShardId) -> bool {
         let nodes: Vec<_> = slots.iter().filter_map(|slot| self.node(*slot)).collect();
         let members = nodes.iter().map(|node| node.me.0).collect();
@@ -45,7 +48,10 @@ impl Cluster {
         !known.is_empty() && known.iter().all(|membership| is_majority(&members, membership))
     }
 
-    /// Whether a node has applied all that another one has, and an entry of its term, in every shard.
+    /// Returns whether the node on host `slot` has caught up with the node on host `other` in every shard.
+    ///
+    /// It must have applied everything that the other node has applied, and an entry from that node's current
+    /// term.
     pub(crate) fn knows_as_much(&self, slot: usize, other: usize) -> bool {
         let (Some(node), Some(other)) = (self.node(slot), self.node(other)) else { return false };
         node.groups.iter().zip(&other.groups).all(|(group, other)| {
@@ -54,20 +60,21 @@ impl Cluster {
         })
     }
 
-    /// Whether the leader has purged entries that a node lacks.
+    /// Returns whether the leader has purged log entries that the node on host `slot` is missing.
     pub(crate) fn needs_snapshot(&self, slot: usize, leader: usize, shard: ShardId) -> bool {
         let metrics = |slot| Some(self.node(slot)?.group(shard)?.metrics());
         let both = metrics(slot).zip(metrics(leader));
         both.is_some_and(|(own, leader)| own.last_log_index < leader.purged.map(|purged| purged.index))
     }
 
-    /// Makes a node append an entry without proposals. The shard is sent to `acknowledged` if that succeeds.
+    /// Asks the node on host `slot` to append an empty entry to `shard`. On success, the shard ID is sent to
+    /// `acknowledged`.
     pub(crate) fn append_empty(&self, slot: usize, shard: ShardId, acknowledged: mpsc::Sender<ShardId>) {
         let Some(process) = &self.hosts[slot].process else { return };
         process.spawn_command(move |control| async move {
             let Some(node) = control.node() else { return };
             if RaftStore::new(node).append(shard, Entry::encode_proposals(&[]).into()).await.is_ok() {
-                // Another node may have been faster.
+                // The receiver may be gone because another node's append succeeded first.
                 let _ = acknowledged.send(shard);
             }
         });

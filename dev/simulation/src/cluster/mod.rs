@@ -1,4 +1,5 @@
-//! Rooms whose nodes replicate the log: hosts, the network between them, and their processes.
+//! Simulates a room whose chat nodes replicate the log with Raft: the hosts, their processes, and the network
+//! between them.
 
 mod disk_checker;
 mod majority;
@@ -46,9 +47,10 @@ use crate::{
     violation::Violation,
 };
 
-/// The disks are checked for one in so many commits.
+/// Sampling rate of the durability check: on average, one commit in this many is verified on the disks.
 const CHECK_DISKS_ONE_IN: u64 = 40;
 
+/// A simulated Raft cluster. Each chat node runs on its own host, and `slot` parameters are host indexes.
 pub(crate) struct Cluster {
     hosts: Vec<SimHost>,
     network: SimNetwork,
@@ -56,45 +58,49 @@ pub(crate) struct Cluster {
     disk_checker: DiskChecker,
     history_checker: HistoryChecker,
     now_ms: u64,
-    /// Time for which the processes run before the network delivers again.
+    /// Simulated time for which each process runs between two network deliveries.
     turn_ms: u64,
     rng: Rng,
     operator: SimOperator,
-    /// The history of each slot, as its last process has opened it.
+    /// The member ID and snapshot store of each host's latest process, keyed by host index. Other nodes read
+    /// message history from these stores.
     chunks: Arc<Mutex<BTreeMap<usize, (MemberId, SnapshotStore)>>>,
-    /// The value in the nodes' configuration file when they start.
+    /// The failure tolerance that chat nodes read from their configuration file at startup.
     pub(crate) tolerance: ConfiguredTolerance,
 }
 
-/// The number of node failures to tolerate, with the revision of the file that has it.
+/// The configured number of node failures that the room must tolerate, with the revision of the configuration
+/// file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConfiguredTolerance {
     pub(crate) revision: u64,
     pub(crate) node_failures: u16,
 }
 
-/// A host, and the node's process on it.
+/// A simulated host with its disk, its clock and its chat node process.
 struct SimHost {
     faulty_disk: FaultyDisk,
     stall: Arc<Stall>,
     process: Option<Process>,
-    /// Unix time when its monotonic clock shows 0.
+    /// Unix time in milliseconds at which the host's monotonic clock reads 0.
     wall_clock: Arc<AtomicI64>,
-    /// Member whose data on this disk were corrupted, if it has not started since.
+    /// The Raft member whose data on this disk was deliberately corrupted. It is cleared when the node starts
+    /// successfully or the disk is replaced.
     corrupted_member: Option<MemberId>,
-    /// The option in its configuration file.
+    /// Whether the host's configuration file enables split history, in which only a shard's voters store its
+    /// messages.
     splits_history: bool,
 }
 
-/// How a process ended.
+/// The reason why a chat node process exited.
 pub(crate) enum Ending {
-    /// It stopped on request.
+    /// The process stopped because it was asked to.
     Stopped,
-    /// The power failed, or the disk did.
+    /// An injected power failure or disk error terminated the process.
     Fault,
-    /// It refused the data on a corrupted disk.
+    /// The process rejected the data on a deliberately corrupted disk. Contains the error message.
     Refused(String),
-    /// It ended by itself, for this reason.
+    /// The process exited on its own with the given error message.
     Gone(String),
 }
 
@@ -133,7 +139,8 @@ impl Cluster {
             host: slot,
             plan,
             disk: host.faulty_disk.disk(),
-            network: (self.network.at(slot), self.network.at(slot)),
+            net: self.network.at(slot),
+            listener: self.network.at(slot),
             wall_clock: Arc::clone(&host.wall_clock),
             stall: Arc::clone(&host.stall),
             rng: self.rng.fork(),
@@ -145,7 +152,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Lets time pass for all processes that are not paused.
+    /// Runs all processes that are not paused until the simulated time reaches `now_ms`.
     pub(crate) fn run_until(
         &mut self,
         now_ms: u64,
@@ -182,7 +189,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks what a node has done in its turn.
+    /// Checks the Raft and history invariants of the node on host `slot`, after its process has run.
     fn check_node(
         &mut self,
         slot: usize,
@@ -204,7 +211,7 @@ impl Cluster {
         self.hosts[slot].process.is_some()
     }
 
-    /// Whether the process has joined the room, so that its workers may start.
+    /// Returns whether the process on host `slot` has joined the room, so that its workers can start.
     pub(crate) fn is_ready(&self, slot: usize) -> bool {
         self.hosts[slot].process.as_ref().is_some_and(Process::is_ready)
     }
@@ -223,7 +230,7 @@ impl Cluster {
         })
     }
 
-    /// Kills the process. If there is a loss, the host loses its power too.
+    /// Kills the process on host `slot`. Unless `loss` is `Loss::Nothing`, the host also loses power.
     pub(crate) fn crash(&mut self, slot: usize, loss: Loss) {
         if !matches!(loss, Loss::Nothing) {
             self.network.power(slot, false);
@@ -232,7 +239,7 @@ impl Cluster {
         self.hosts[slot].faulty_disk.crash(loss);
     }
 
-    /// Removes a process that has ended.
+    /// Drops the process on host `slot` and closes its connections.
     pub(crate) fn end(&mut self, slot: usize) {
         self.network.end_process(slot);
         self.hosts[slot].process = None;
@@ -246,8 +253,8 @@ impl Cluster {
         &self.hosts[slot].stall
     }
 
-    pub(crate) fn set_clock(&self, slot: usize, ms: i64) {
-        self.hosts[slot].wall_clock.fetch_add(ms, Ordering::Relaxed);
+    pub(crate) fn set_clock(&self, slot: usize, delta_ms: i64) {
+        self.hosts[slot].wall_clock.fetch_add(delta_ms, Ordering::Relaxed);
     }
 
     pub(crate) fn correct_clocks(&self) {
@@ -256,7 +263,7 @@ impl Cluster {
         }
     }
 
-    /// Ends all faults.
+    /// Removes all network partitions and frees space on all full disks.
     pub(crate) fn heal(&mut self) {
         self.network.heal();
         for host in &mut self.hosts {
@@ -264,8 +271,9 @@ impl Cluster {
         }
     }
 
-    /// Partitions the network until then. Nothing gets through between the two sides, or nothing in
-    /// one direction.
+    /// Splits the hosts into two random groups and blocks the traffic between them until `until_ms`.
+    ///
+    /// One partition in four blocks only one direction.
     pub(crate) fn partition(&mut self, until_ms: u64) {
         let nodes = self.hosts.len();
         let sides: Vec<bool> = (0..nodes).map(|_| self.rng.one_in(2)).collect();
@@ -279,13 +287,13 @@ impl Cluster {
         }
     }
 
-    /// Blocks one direction between two nodes until then.
+    /// Blocks the traffic from one random host to another until `until_ms`.
     pub(crate) fn partition_one_way(&mut self, until_ms: u64) {
         let nodes = self.hosts.len();
         self.network.cut(self.rng.index(nodes), self.rng.index(nodes), until_ms);
     }
 
-    /// Cuts these nodes off from all others, until they are connected again.
+    /// Partitions the given hosts from all other hosts until the network is healed or they are reconnected.
     pub(crate) fn isolate(&self, slots: &[usize]) {
         for other in (0..self.hosts.len()).filter(|other| !slots.contains(other)) {
             for slot in slots {
@@ -295,7 +303,8 @@ impl Cluster {
         }
     }
 
-    /// Blocks random directions from and to a node, until it is connected again.
+    /// Blocks a random subset of the links to and from host `slot`, until the network is healed or they are
+    /// reconnected.
     pub(crate) fn cut_some_links(&mut self, slot: usize) {
         for (from, to) in (0..self.hosts.len()).flat_map(|other| [(slot, other), (other, slot)]) {
             if self.rng.one_in(3) {
@@ -304,7 +313,7 @@ impl Cluster {
         }
     }
 
-    /// Lets these nodes reach each other.
+    /// Unblocks all links between the given hosts.
     pub(crate) fn connect(&self, slots: &[usize]) {
         self.network.connect(slots);
     }
@@ -313,15 +322,17 @@ impl Cluster {
         self.network.reset_one();
     }
 
-    /// Makes the node transfer its leaderships to others.
+    /// Asks the node on host `slot` to transfer leadership of all its Raft groups to other nodes.
     pub(crate) fn transfer_leadership(&self, slot: usize) {
         if let Some(process) = &self.hosts[slot].process {
-            // Perhaps no other node can take them.
+            // The transfer fails if no other node can take over.
             process.spawn_command(|control| async move { drop(control.transfer_leadership().await) });
         }
     }
 
-    /// Removes the node's member from the room. The node comes back as another member.
+    /// Starts removing the node on host `slot` from the Raft membership, if all shards are fully replicated.
+    ///
+    /// The node later rejoins with a new member ID.
     pub(crate) fn remove_member(&mut self, slot: usize) {
         let member = self.hosts[slot].process.as_ref().and_then(|process| process.control.member());
         if let Some(member) = member
@@ -331,13 +342,14 @@ impl Cluster {
         }
     }
 
-    /// Whether a node that leaves the room holds nothing any more that others need, and may end.
+    /// Returns whether the node on host `slot` is leaving the room and has handed over all its votes, so that
+    /// it can exit.
     pub(crate) fn may_end(&self, slot: usize) -> bool {
         let process = self.hosts[slot].process.as_ref();
         process.is_some_and(|process| process.inspect(chat_raft::control::Control::is_drained))
     }
 
-    /// Loses the disk of a running node with everything on it.
+    /// Crashes the running node on host `slot` and replaces its disk with an empty one.
     pub(crate) fn lose_disk(&mut self, slot: usize) {
         let member = self.node(slot).expect("the node runs").me;
         self.disk_checker.excuse(member);
@@ -345,7 +357,7 @@ impl Cluster {
         self.replace_disk(slot, member);
     }
 
-    /// Kills a running node, and replaces its disk by an earlier copy.
+    /// Crashes the running node on host `slot` and replaces its disk with an earlier copy.
     pub(crate) fn put_disk_back(&mut self, slot: usize, loss: Loss, copy: FaultyDisk) {
         let member = self.node(slot).expect("the node runs").me;
         self.disk_checker.excuse(member);
@@ -353,15 +365,16 @@ impl Cluster {
         self.hosts[slot].faulty_disk = copy;
     }
 
-    /// Kills the process and flips a bit of what it has written. Returns false, and does nothing,
-    /// if the room needs it.
+    /// Kills the process on host `slot` and flips a random bit on its disk.
+    ///
+    /// Returns `false` and does nothing if the room cannot afford to lose this node's data.
     pub(crate) fn corrupt_disk(&mut self, slot: usize) -> bool {
         let Some(member) = self.expendable_member(slot) else { return false };
         self.disk_checker.excuse(member);
         self.crash(slot, Loss::Nothing);
         let SimHost { faulty_disk, corrupted_member, .. } = &mut self.hosts[slot];
         let files: Vec<_> = faulty_disk.disk().list().unwrap_or_default();
-        // A start does not read all chunks. Their damage is an incident of its own.
+        // A node does not read all history chunks at startup, so chunk corruption is a separate fault.
         let files: Vec<_> =
             files.into_iter().filter(|file| file.length > 0 && !file.name.starts_with("chunk-")).collect();
         if !files.is_empty() {
@@ -372,7 +385,8 @@ impl Cluster {
         true
     }
 
-    /// Gives the node an empty disk, as an administrator does when the node asks for it.
+    /// Replaces a corrupted disk with an empty one, as an administrator would after the node has reported the
+    /// corruption.
     pub(crate) fn replace_corrupted_disk(&mut self, slot: usize) {
         if let Some(member) = self.hosts[slot].corrupted_member.take() {
             self.replace_disk(slot, member);
@@ -384,22 +398,24 @@ impl Cluster {
         self.operator.remove_member(member, RemovalReason::DiskLost);
     }
 
-    /// Member on this host, if the room can do without its data.
+    /// Returns the member ID of the node on host `slot`, or `None` if the room cannot afford to lose that
+    /// node's data.
     pub(crate) fn expendable_member(&self, slot: usize) -> Option<MemberId> {
         let member = self.hosts[slot].process.as_ref()?.control.member()?;
         (self.is_fully_replicated(3) && self.hosts.iter().all(|host| host.corrupted_member.is_none()))
             .then_some(member)
     }
 
-    /// Whether every shard has all its voters, at least `least`, and each of them has all entries.
-    pub(crate) fn is_fully_replicated(&self, least: usize) -> bool {
+    /// Returns whether every shard has its target number of voters, at least `min_voters`, and all voters
+    /// have caught up.
+    pub(crate) fn is_fully_replicated(&self, min_voters: usize) -> bool {
         let nodes: Option<Vec<_>> =
             self.hosts.iter().map(|host| host.process.as_ref()?.control.node()).collect();
         let Some(nodes) = nodes else { return false };
-        let here: BTreeSet<u64> = nodes.iter().map(|node| node.me.0).collect();
+        let running_members: BTreeSet<u64> = nodes.iter().map(|node| node.me.0).collect();
         let groups = nodes[0].groups.len();
-        let whole = |group: usize| {
-            let is_whole_at = |leader: &chat_raft::node::Node| {
+        let is_replicated = |group: usize| {
+            let leads_replicated_group = |leader: &chat_raft::node::Node| {
                 if !leader.groups[group].leads(leader.me.0) {
                     return false;
                 }
@@ -412,24 +428,26 @@ impl Cluster {
                 metrics.membership_config == metrics.committed_membership_config
                     && membership.get_joint_config().len() == 1
                     && Some(voters.len()) == wanted
-                    && voters.len() >= least
-                    && voters.iter().all(|id| here.contains(id) && caught_up.contains(id))
+                    && voters.len() >= min_voters
+                    && voters.iter().all(|id| running_members.contains(id) && caught_up.contains(id))
             };
-            // Leases are measured by the clock of their process.
+            // Leader leases must be evaluated with the clock of the node's own process.
             let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
-            processes.zip(&nodes).any(|(process, node)| process.inspect(|_| is_whole_at(node)))
+            processes.zip(&nodes).any(|(process, node)| process.inspect(|_| leads_replicated_group(node)))
         };
-        self.operator.is_idle() && (0..groups).all(whole) && self.voters_have_history()
+        self.operator.is_idle() && (0..groups).all(is_replicated) && self.voters_have_history()
     }
 
-    /// Changes the configuration file that the nodes read when they start.
+    /// Changes the failure tolerance in the configuration file, which chat nodes read at startup.
     pub(crate) fn change_tolerance(&mut self, node_failures: u16) {
         let revision = self.tolerance.revision + 1;
         self.tolerance = ConfiguredTolerance { revision, node_failures };
     }
 
-    /// Whether the room has agreed on the tolerance of the newest configuration file, and every
-    /// shard has the voters for it. Nodes of earlier versions agree on nothing.
+    /// Returns whether the room has adopted the configured failure tolerance and every shard has the required
+    /// voters.
+    ///
+    /// Always returns `true` if the log's feature level is too old to store a tolerance.
     pub(crate) fn has_agreed_voters(&self, directory: &Directory) -> bool {
         if directory.level() < Tolerance::SINCE {
             return true;
@@ -438,21 +456,21 @@ impl Cluster {
         agreed == Some(self.tolerance.node_failures) && self.is_fully_replicated(1)
     }
 
-    /// Whether the room is bootstrapped and no member is being removed.
+    /// Returns whether the room is bootstrapped and no member is being removed.
     pub(crate) fn is_idle(&self) -> bool {
         self.operator.is_idle()
     }
 
-    /// Whether the node has applied every committed entry.
+    /// Returns whether the node on host `slot` has applied every committed entry.
     pub(crate) fn has_all(&self, slot: usize, reference: &ReferenceReplica) -> bool {
         self.raft_checker.has_all(slot, reference)
     }
 
     pub(crate) fn describe(&self) -> String {
-        let of = |host: &SimHost| match &host.process {
+        let describe_host = |host: &SimHost| match &host.process {
             None => "off".to_owned(),
             Some(process) => format!("{:?}{}", process.waiting_for(), process.describe()),
         };
-        self.hosts.iter().map(of).collect::<Vec<_>>().join(", ")
+        self.hosts.iter().map(describe_host).collect::<Vec<_>>().join(", ")
     }
 }

@@ -1,5 +1,5 @@
-//! The network between the nodes. Connections keep their order and lose nothing, but may be slow,
-//! stall or break.
+//! The simulated network between the chat nodes. Like TCP, connections are ordered and reliable, but they may
+//! be slow, stall or be reset.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -20,10 +20,10 @@ use tokio::{
 
 use crate::rng::Rng;
 
-/// Most bytes that are in transit on a connection.
+/// Send window of a connection. Writes block while this many bytes are in transit in one direction.
 const WINDOW_BYTES: usize = 256 << 10;
 
-/// The simulated network. A clone is another handle to the same network.
+/// A handle to the simulated network. All clones refer to the same network.
 #[derive(Clone)]
 pub(crate) struct SimNetwork {
     state: Arc<Mutex<State>>,
@@ -32,27 +32,28 @@ pub(crate) struct SimNetwork {
 struct State {
     now_ms: u64,
     rng: Rng,
-    /// Longest time that a packet is in transit.
+    /// Maximum time that a packet spends in transit.
     latency_ms: u64,
     hosts: Vec<Host>,
-    /// Blocked directions, from one host to another, until a time.
+    /// The time until which each link is blocked, keyed by source and destination host.
     cuts: BTreeMap<(usize, usize), u64>,
     dials: Vec<Dial>,
     connections: BTreeMap<u64, Connection>,
     next_connection: u64,
-    /// Number of turns so far, over all processes.
+    /// Number of time slices that processes have run so far, summed over all processes.
     turn: u64,
 }
 
 #[derive(Default)]
 struct Host {
-    /// The host has power.
+    /// Whether the host is powered on.
     up: bool,
     open: bool,
     backlog: VecDeque<(Socket, SocketAddr)>,
     acceptor: Option<Waker>,
 }
 
+/// A pending connection attempt.
 struct Dial {
     from: usize,
     to: usize,
@@ -60,18 +61,19 @@ struct Dial {
     answer: oneshot::Sender<io::Result<Socket>>,
 }
 
-/// A connection. Side 0 opened it, side 1 accepted it.
+/// A connection between two hosts. In each array, index 0 is the connecting side and index 1 is the accepting
+/// side.
 struct Connection {
     hosts: [usize; 2],
-    /// From each side to the other.
+    /// The data flowing in each direction, indexed by the sending side.
     directions: [Direction; 2],
-    /// For each side, whether its process has closed the connection or is gone.
+    /// Whether each side has closed the connection or its process has exited.
     closed: [bool; 2],
 }
 
 #[derive(Default)]
 struct Direction {
-    /// Packets that were sent and have not arrived, in order.
+    /// Packets that have been sent but not yet delivered, in send order.
     in_transit: VecDeque<Sent>,
     in_transit_bytes: usize,
     arrived: BytesMut,
@@ -82,7 +84,7 @@ struct Direction {
 
 struct Sent {
     arrives_ms: u64,
-    /// Turn in which the packet was sent.
+    /// Number of the scheduler time slice in which the packet was sent.
     turn: u64,
     packet: Packet,
 }
@@ -99,7 +101,7 @@ enum End {
 }
 
 pub(crate) fn address(host: usize) -> SocketAddr {
-    let last = u8::try_from(host + 1).expect("a room has fewer nodes");
+    let last = u8::try_from(host + 1).expect("a room has fewer than 256 nodes");
     (Ipv4Addr::new(10, 0, 0, last), 7000).into()
 }
 
@@ -130,41 +132,45 @@ impl SimNetwork {
         self.state.lock().expect("nothing panics while it holds the network")
     }
 
-    /// The network as a host sees it.
+    /// Returns a handle through which `host` connects to other hosts and accepts connections.
     pub(crate) fn at(&self, host: usize) -> HostNetwork {
         HostNetwork { host, network: self.clone() }
     }
 
-    /// Switches the power of a host. Without it, the host does not even say that its connections
-    /// are gone.
-    pub(crate) fn power(&self, host: usize, up: bool) {
-        self.state().hosts[host].up = up;
+    /// Powers a host on or off. A host without power sends nothing, not even connection resets.
+    pub(crate) fn power(&self, host: usize, has_power: bool) {
+        self.state().hosts[host].up = has_power;
     }
 
-    /// Closes the connections of a host's process that is about to be dropped. The runtime would
-    /// close them in an order that depends on what ran before in this program.
+    /// Closes all connections and the listener of `host`. Call this before dropping the host's process.
+    ///
+    /// Dropping the Tokio runtime would close them too, but in an order that depends on earlier simulation
+    /// runs.
     pub(crate) fn end_process(&self, host: usize) {
         let backlog = {
             let mut state = self.state();
-            let ends = |(id, connection): (&u64, &Connection)| {
+            let side_of_host = |(id, connection): (&u64, &Connection)| {
                 connection.hosts.iter().position(|end| *end == host).map(|side| (*id, side))
             };
-            let own: Vec<_> = state.connections.iter().filter_map(ends).collect();
-            own.into_iter().for_each(|(connection, side)| state.close_side(connection, side));
+            let sockets: Vec<_> = state.connections.iter().filter_map(side_of_host).collect();
+            for (connection, side) in sockets {
+                state.close_side(connection, side);
+            }
             state.hosts[host].open = false;
             state.hosts[host].acceptor = None;
             std::mem::take(&mut state.hosts[host].backlog)
         };
-        // Dropping a socket takes the lock.
+        // Dropping a socket takes the lock, so the backlog must be dropped after the lock is released.
         drop(backlog);
     }
 
-    /// Begins the turn of the next process.
+    /// Marks the start of the next process's time slice.
     pub(crate) fn begin_turn(&self) {
         self.state().turn += 1;
     }
 
-    /// Drops what a host sent in this turn, because it lost its power in it.
+    /// Discards the packets that `host` sent during the current time slice. Used when the host lost power
+    /// during that slice.
     pub(crate) fn undo_turn(&self, host: usize) {
         let mut state = self.state();
         let turn = state.turn;
@@ -178,7 +184,7 @@ impl SimNetwork {
         }
     }
 
-    /// Blocks one direction between two hosts until then.
+    /// Blocks the traffic from host `from` to host `to` until `until_ms`.
     pub(crate) fn cut(&self, from: usize, to: usize, until_ms: u64) {
         if from != to {
             let mut state = self.state();
@@ -187,14 +193,14 @@ impl SimNetwork {
         }
     }
 
-    /// Whether a request to the process on a host would be answered.
+    /// Returns whether host `to` is listening and neither direction between the two hosts is blocked.
     pub(crate) fn reaches(&self, from: usize, to: usize) -> bool {
         let state = self.state();
         let is_cut = [(from, to), (to, from)].iter().any(|direction| state.cuts.contains_key(direction));
         state.hosts[to].up && state.hosts[to].open && !is_cut
     }
 
-    /// Ends the cuts between these hosts.
+    /// Unblocks all links between the given hosts.
     pub(crate) fn connect(&self, hosts: &[usize]) {
         self.state().cuts.retain(|(from, to), _| !hosts.contains(from) || !hosts.contains(to));
     }
@@ -203,28 +209,30 @@ impl SimNetwork {
         self.state().cuts.clear();
     }
 
-    /// Breaks one of the connections. Both sides notice.
+    /// Resets a random connection. Both sides notice the reset immediately.
     pub(crate) fn reset_one(&self) {
         let mut wake = Vec::new();
         {
             let mut state = self.state();
-            let all: Vec<u64> = state.connections.keys().copied().collect();
-            if all.is_empty() {
+            let ids: Vec<u64> = state.connections.keys().copied().collect();
+            if ids.is_empty() {
                 return;
             }
-            let one = *state.rng.pick(&all);
-            for direction in state.connections.get_mut(&one).into_iter().flat_map(|one| &mut one.directions) {
+            let id = *state.rng.pick(&ids);
+            let connection = state.connections.get_mut(&id);
+            for direction in connection.into_iter().flat_map(|connection| &mut connection.directions) {
                 direction.reset(&mut wake);
             }
         }
         wake.into_iter().for_each(Waker::wake);
     }
 
-    /// Delivers the packets that have arrived by now.
+    /// Advances the network's clock to `now_ms`, and delivers the packets and connection attempts that are
+    /// due.
     pub(crate) fn deliver(&self, now_ms: u64) {
         let mut wake = Vec::new();
-        // Dropping a socket takes the lock.
-        let mut unwanted = Vec::new();
+        // Dropping a socket takes the lock, so unclaimed sockets are dropped after the lock is released.
+        let mut unclaimed = Vec::new();
         {
             let mut state = self.state();
             state.now_ms = now_ms;
@@ -244,22 +252,23 @@ impl SimNetwork {
                 } else {
                     Err(io::ErrorKind::ConnectionRefused.into())
                 };
-                unwanted.extend(dial.answer.send(answer).err());
+                unclaimed.extend(dial.answer.send(answer).err());
             }
             state.deliver_due(&mut wake);
         }
-        drop(unwanted);
+        drop(unclaimed);
         wake.into_iter().for_each(Waker::wake);
     }
 }
 
 impl State {
     fn arrival(&mut self) -> u64 {
-        let most = self.latency_ms;
-        self.now_ms + self.rng.below(most + 1)
+        let max_latency_ms = self.latency_ms;
+        self.now_ms + self.rng.below(max_latency_ms + 1)
     }
 
-    /// Takes the connection attempts that get through now. The others are retried.
+    /// Removes and returns the connection attempts that are due and can reach their destination. The
+    /// remaining attempts stay queued.
     fn due_dials(&mut self) -> Vec<Dial> {
         let (due, later) = std::mem::take(&mut self.dials).into_iter().partition(|dial: &Dial| {
             let cut = [(dial.from, dial.to), (dial.to, dial.from)]
@@ -286,7 +295,7 @@ impl State {
                     directions[from].arrives(sent.packet, wake);
                     delivered = true;
                 }
-                // The operating system answers packets to a process that is gone with a reset.
+                // The operating system responds with a reset to packets for a closed socket.
                 if delivered && closed[to] && !self.cuts.contains_key(&(hosts[to], hosts[from])) {
                     directions[to].reset(wake);
                 }
@@ -300,7 +309,7 @@ impl State {
         if std::mem::replace(&mut connection.closed[side], true) {
             return;
         }
-        // Operating systems do the same: closing a connection with unread data resets it.
+        // As in TCP, closing a connection with unread data resets it.
         let unread = !connection.directions[1 - side].arrived.is_empty();
         self.send(id, side, Packet::End(if unread { End::Reset } else { End::Closed }));
     }
@@ -357,14 +366,14 @@ impl Direction {
     }
 }
 
-/// The network as one host sees it.
+/// A single host's interface to the simulated network.
 pub(crate) struct HostNetwork {
     host: usize,
     network: SimNetwork,
 }
 
 impl Net for HostNetwork {
-    /// Resolves `node-N:7000`.
+    /// Resolves a name of the form `node-N:7000` to the address of host `N`.
     fn resolve(&self, name: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
         let host = name.strip_prefix("node-").and_then(|rest| rest.strip_suffix(":7000"));
         let found = host.and_then(|host| host.parse().ok()).map(|host| vec![address(host)]);
@@ -401,7 +410,7 @@ impl Listener for HostNetwork {
     }
 }
 
-/// One side's end of a connection.
+/// One endpoint of a simulated connection.
 struct Socket {
     network: SimNetwork,
     connection: u64,

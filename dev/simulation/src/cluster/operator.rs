@@ -1,4 +1,5 @@
-//! Model of the operator. It bootstraps the room once, and removes members until they are gone.
+//! A model of the Kubernetes operator. It bootstraps the room once, and retries each member removal until it
+//! completes.
 
 use std::collections::BTreeMap;
 
@@ -7,22 +8,22 @@ use chat_state::ids::MemberId;
 use super::SimHost;
 use crate::env::Env;
 
-/// Time between two reconciles.
+/// Interval between two reconciliations of the simulated operator.
 const RECONCILE_MS: u64 = 500;
 
 #[derive(Default)]
 pub(crate) struct SimOperator {
     next_reconcile_ms: u64,
     bootstrapped: bool,
-    /// Members to be removed, and why.
+    /// The Raft members that are being removed, keyed by member ID, with the reason for each removal.
     leaving_members: BTreeMap<u64, RemovalReason>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RemovalReason {
-    /// The room is scaled down for a while.
+    /// The room is temporarily scaled down.
     ScaleDown,
-    /// The member's disk is lost.
+    /// The member's disk was lost.
     DiskLost,
 }
 
@@ -49,16 +50,17 @@ impl SimOperator {
             for process in hosts.iter().filter_map(|host| host.process.as_ref()) {
                 let Some(node) = process.control.node().filter(|node| node.me.0 != *member) else { continue };
                 match node.members().get(member) {
-                    // A node that lags may not know yet.
+                    // Only the directory shard's leader is trusted here, because a lagging node may not know
+                    // of the member yet.
                     None if process.inspect(|_| node.directory().leads(node.me.0)) => return false,
                     None => {}
-                    Some(of) => known = known.or(Some((process, of.leaving))),
+                    Some(info) => known = known.or(Some((process, info.leaving))),
                 }
             }
             if let Some((process, false)) = known {
                 env.note(format_args!("member {member:016x} is removed: {reason:?}"));
                 let member = MemberId(*member);
-                // The command is repeated until a node has carried it out.
+                // The command is repeated at each reconciliation until a node has executed it.
                 process
                     .spawn_command(move |control| async move { drop(control.remove_member(member).await) });
             }
@@ -66,9 +68,9 @@ impl SimOperator {
         });
     }
 
-    /// Requests the bootstrap from the first node until the room is bootstrapped.
-    fn bootstrap(&mut self, first: &SimHost) {
-        let Some(process) = &first.process else { return };
+    /// Asks the node on `host` to bootstrap the room, and records whether the room is already bootstrapped.
+    fn bootstrap(&mut self, host: &SimHost) {
+        let Some(process) = &host.process else { return };
         let Some(member) = process.control.member() else { return };
         self.bootstrapped = process.control.node().is_some();
         process.spawn_command(move |control| async move { drop(control.bootstrap(member).await) });

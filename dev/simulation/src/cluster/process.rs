@@ -1,5 +1,5 @@
-//! A process of a node: the real code for joining the room and the real log, on a runtime with
-//! simulated time.
+//! A simulated chat node process. It runs the real Raft log and the real code for joining a room, on a Tokio
+//! runtime with simulated time.
 
 use std::{
     sync::{
@@ -35,25 +35,26 @@ use super::{
 };
 use crate::{log_handle::options_of, plan::Plan, rng::Rng, runtime};
 
+/// A chat node process that runs on its own Tokio runtime with simulated time.
 pub(crate) struct Process {
     pub(super) runtime: Runtime,
-    /// Time up to which the process has run.
+    /// Simulated time up to which the process has run.
     elapsed_ms: u64,
     pub(crate) control: Control,
     shared: Arc<Mutex<ProcessState>>,
 }
 
-/// State that the process reports.
+/// The status that a simulated process reports to the simulation.
 #[derive(Default)]
 struct ProcessState {
     ready: Option<Ready>,
-    /// Result of the process, once it ends.
+    /// The exit result of the process, or `None` while it is running.
     ended: Option<Result<(), String>>,
-    /// Last thing that the process waited for.
+    /// Description of what the process last waited for during startup.
     waiting_for: String,
 }
 
-/// State with which the workers start, once the process has joined the room.
+/// The log and snapshots of a process that has joined the room. Its workers start from these.
 pub(crate) struct Ready {
     pub(crate) log: Arc<RaftLog>,
     pub(crate) member: MemberId,
@@ -64,12 +65,13 @@ fn locked(shared: &Mutex<ProcessState>) -> MutexGuard<'_, ProcessState> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Parameters with which a process is started.
+/// Parameters for starting a simulated process.
 pub(crate) struct StartOptions<'a> {
     pub(crate) host: usize,
     pub(crate) plan: &'a Plan,
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) network: (HostNetwork, HostNetwork),
+    pub(crate) net: HostNetwork,
+    pub(crate) listener: HostNetwork,
     pub(crate) wall_clock: Arc<AtomicI64>,
     pub(crate) stall: Arc<Stall>,
     pub(crate) rng: Rng,
@@ -78,8 +80,7 @@ pub(crate) struct StartOptions<'a> {
 
 impl Process {
     pub(crate) fn start(start: StartOptions<'_>) -> Self {
-        let StartOptions { host, plan, disk, network: (net, listener), wall_clock, stall, mut rng, now_ms } =
-            start;
+        let StartOptions { host, plan, disk, net, listener, wall_clock, stall, mut rng, now_ms } = start;
         let runtime = runtime::paused(&mut rng);
         let node = |host: usize| format!("node-{host}:7000");
         let options = Options {
@@ -98,7 +99,7 @@ impl Process {
             locked(&fatal).ended.get_or_insert_with(|| Err(reason.to_owned()));
         });
         let on_fatal = Arc::new(Mutex::new(Some(on_fatal)));
-        let numbers = Mutex::new(rng.fork());
+        let process_rng = Mutex::new(rng.fork());
         let inside = runtime.enter();
         let environment = Environment {
             disk: Arc::new(SteppingDisk(disk)),
@@ -112,7 +113,7 @@ impl Process {
                 if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::MemberReused) {
                     return 1 + host as u64;
                 }
-                numbers.lock().unwrap_or_else(PoisonError::into_inner).next()
+                process_rng.lock().unwrap_or_else(PoisonError::into_inner).next()
             }),
             consistent_cut: Arc::new(|_, _| Err("the simulation does not use unsafe recovery".to_owned())),
             on_fatal: Arc::clone(&on_fatal),
@@ -138,7 +139,7 @@ impl Process {
         Self { runtime, elapsed_ms: now_ms, control, shared }
     }
 
-    /// Lets the process run up to this time.
+    /// Runs the process until the simulated time reaches `now_ms`.
     pub(crate) fn run_until(&mut self, now_ms: u64) {
         let passed = Duration::from_millis(now_ms - self.elapsed_ms);
         self.elapsed_ms = now_ms;
@@ -147,7 +148,8 @@ impl Process {
         });
     }
 
-    /// Ends a pause. The process did not run meanwhile, but its clock did.
+    /// Advances the clock of a paused process to `now_ms` in a single jump, as if the process had been frozen
+    /// until then.
     pub(crate) fn wake_at(&mut self, now_ms: u64) {
         let passed = Duration::from_millis(now_ms - self.elapsed_ms);
         self.elapsed_ms = now_ms;
@@ -166,7 +168,8 @@ impl Process {
         locked(&self.shared).ready.is_some()
     }
 
-    /// The result of the process, if it has ended: an error unless the stop was requested.
+    /// Returns the exit result of the process, or `None` while it is running. The result is `Ok` only after a
+    /// requested stop.
     pub(crate) fn ended(&self) -> Option<Result<(), String>> {
         locked(&self.shared).ended.clone()
     }
@@ -175,21 +178,21 @@ impl Process {
         locked(&self.shared).waiting_for.clone()
     }
 
-    /// State of the process's Raft groups, for messages.
+    /// Describes the state of the process's Raft groups, for use in failure messages.
     pub(crate) fn describe(&self) -> String {
         let Some(node) = self.control.node() else { return String::new() };
         let metrics = node.shards().zip(&node.groups).map(|(shard, group)| (shard, group.metrics()));
-        let of = |(shard, metrics): (ShardId, RaftMetrics<TypeConfig>)| {
+        let describe_group = |(shard, metrics): (ShardId, RaftMetrics<TypeConfig>)| {
             let RaftMetrics { state, vote, last_log_index, membership_config, .. } = metrics;
             format!(" shard {shard}: {state:?}, {vote}, {last_log_index:?}, {membership_config}")
         };
         metrics
-            .map(of)
+            .map(describe_group)
             .chain(self.inspect(|_| node.stored_history()).map(|stored| format!(" {stored:?}")))
             .collect()
     }
 
-    /// Sends a command to the process. Nobody waits for the result.
+    /// Spawns `command` on the process's runtime without waiting for its result.
     pub(crate) fn spawn_command<F>(&self, command: impl FnOnce(Control) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -197,18 +200,18 @@ impl Process {
         self.runtime.spawn(command(self.control.clone()));
     }
 
-    /// Reads the present state of the process.
+    /// Calls `read` inside the process's runtime context, so that it uses the process's clock.
     pub(crate) fn inspect<T>(&self, read: impl FnOnce(&Control) -> T) -> T {
         let _inside = self.runtime.enter();
         read(&self.control)
     }
 }
 
-/// Clocks of the host. The simulation moves them.
+/// The monotonic clock and the wall clock of a simulated host.
 struct VirtualClock {
     started: Instant,
     started_ms: u64,
-    /// Unix time when the monotonic clock shows 0.
+    /// Unix time in milliseconds at which the monotonic clock reads 0.
     wall_clock: Arc<AtomicI64>,
 }
 

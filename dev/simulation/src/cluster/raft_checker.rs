@@ -1,5 +1,5 @@
-//! Checks of Raft: all nodes commit the same entries, and a leader has everything that is
-//! committed.
+//! Checks Raft's safety properties: all nodes commit the same entries, each term has at most one leader, and
+//! a leader has all committed entries.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,13 +17,20 @@ use crate::{
     violation::{Violation, ensure},
 };
 
+/// The Raft index and term of a committed entry.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct CommittedEntry {
+    index: u64,
+    term: u64,
+}
+
 pub(crate) struct RaftChecker {
-    /// For each node and shard, the last entry that was checked. The directory comes first.
+    /// Index of the last checked entry, indexed by host and then by shard ID.
     seen: Vec<Vec<Index>>,
-    /// The node that led a shard in a term.
+    /// The host that was the leader, for each shard and term.
     leaders: BTreeMap<(ShardId, u64), usize>,
-    /// For each shard, Raft's index and term of the last entry that was seen applied.
-    committed: Vec<(u64, u64)>,
+    /// The latest entry that any node has applied, indexed by shard ID.
+    committed: Vec<CommittedEntry>,
 }
 
 impl RaftChecker {
@@ -32,11 +39,11 @@ impl RaftChecker {
         Self {
             seen: vec![vec![Index(0); shards]; plan.nodes],
             leaders: BTreeMap::new(),
-            committed: vec![(0, 0); shards],
+            committed: vec![CommittedEntry::default(); shards],
         }
     }
 
-    /// Forgets what a node has applied: it starts again from its disk.
+    /// Resets the record of applied entries for the node on host `slot`, which is restarting from its disk.
     pub(crate) fn forget(&mut self, slot: usize) {
         self.seen[slot].fill(Index(0));
     }
@@ -45,7 +52,9 @@ impl RaftChecker {
         self.seen[slot].iter().zip(reference.shards()).all(|(seen, shard)| *seen == reference.last(shard))
     }
 
-    /// Checks what a node has done in its turn. Returns the shards of which it was the first to apply an entry.
+    /// Checks the node's newly applied entries and its leadership.
+    ///
+    /// Returns the shards in which this node was the first to apply a new entry.
     pub(crate) fn check_node(
         &mut self,
         slot: usize,
@@ -79,7 +88,7 @@ impl RaftChecker {
         }
         let applied = match group.state_machine.range(*seen, usize::MAX) {
             Ok(applied) => applied,
-            // A snapshot covers the entries that are missing.
+            // A snapshot covers the missing entries.
             Err(Compacted { oldest, .. }) => {
                 *seen = Index(oldest.0 - 1);
                 group.state_machine.range(*seen, usize::MAX).unwrap_or_default()
@@ -98,7 +107,7 @@ impl RaftChecker {
                 ensure!(
                     **known == *entry,
                     Raft,
-                    "node {slot} has another entry {} of shard {shard} than was committed: {entry:?}, not {known:?}",
+                    "node {slot} applied a conflicting entry {} in shard {shard}: {entry:?}, but {known:?} was committed",
                     stored.index
                 );
                 continue;
@@ -107,10 +116,11 @@ impl RaftChecker {
             env.note(format_args!("{shard}/{} is committed on node {slot}: {first:.90}", stored.index));
             reference.apply(shard, &entry)?;
         }
-        let place = group.state_machine.last_included().map(|(_, place)| place.last);
-        if let Some(last) = place {
+        let last_applied = group.state_machine.last_included().map(|(_, included)| included.last);
+        if let Some(last) = last_applied {
             let committed = &mut self.committed[usize::from(shard.0)];
-            *committed = (*committed).max((last.index, **last.committed_leader_id()));
+            let applied = CommittedEntry { index: last.index, term: **last.committed_leader_id() };
+            *committed = (*committed).max(applied);
         }
         Ok(())
     }
@@ -136,10 +146,11 @@ impl RaftChecker {
         );
         if known.is_none() {
             env.note(format_args!("node {slot} leads shard {shard} in term {term}"));
-            let (committed, of) = self.committed[usize::from(shard.0)];
+            let CommittedEntry { index: committed, term: committed_term } =
+                self.committed[usize::from(shard.0)];
             let last = metrics.last_log_index.unwrap_or(0);
             ensure!(
-                of >= term || last >= committed,
+                committed_term >= term || last >= committed,
                 Raft,
                 "node {slot} became leader of shard {shard} with only {last} of {committed} committed entries"
             );

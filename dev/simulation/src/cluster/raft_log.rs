@@ -1,4 +1,4 @@
-//! A serving node's side of the replicated log.
+//! Connects a simulated chat node's workers to the Raft log of its process.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -25,7 +25,7 @@ impl RaftNodeLog {
     ) -> Result<(Self, MemberId, RecoveryPoint), Stop> {
         let process = cluster.hosts[slot].process.as_ref();
         let ready = process.and_then(|process| Some((process.take_ready()?, process.control.clone())));
-        // The node has read its whole disk, so the disk is not corrupted.
+        // The node has read its disk successfully, so the disk no longer counts as corrupted.
         cluster.hosts[slot].corrupted_member = None;
         let Some((Ready { log, member, snapshots }, control)) = ready else {
             return Err(Stop::Ended("the process has not joined the room".to_owned()));

@@ -1,5 +1,7 @@
-//! The other members as a node's history sees them. The node's real code chooses whom to ask. A read takes no time, since
-//! it would block the simulation, and fails if the other process is down or cut off.
+//! Simulates reading message history from other Raft members.
+//!
+//! The node's real code chooses which member to ask. A read takes no simulated time, because waiting would
+//! block the simulation. It fails if the other process is down or unreachable.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +24,7 @@ struct SimReplicas {
     link: Link,
 }
 
-/// The way from a slot to the disks of the others.
+/// A host's access to the snapshot stores of other hosts, subject to network partitions.
 #[derive(Clone)]
 struct Link {
     slot: usize,
@@ -40,7 +42,7 @@ impl Cluster {
     }
 }
 
-// The node's clock is that of its runtime.
+// Each method enters the node's runtime, which provides the node's clock.
 impl Replicas for SimReplicas {
     fn having(&self, shard: ShardId, position: Position) -> Vec<Arc<dyn Chunks>> {
         let _inside = self.real.runtime.enter();
@@ -60,7 +62,8 @@ impl Replicas for SimReplicas {
 }
 
 impl Peer {
-    /// As over the network, every error comes as a text.
+    /// Calls `read` on the peer's snapshot store if the peer is reachable. Every error becomes
+    /// `ChunkError::Unavailable`, as it would over the real network.
     fn ask<T>(&self, read: impl FnOnce(&SnapshotStore) -> Result<T, ChunkError>) -> Result<T, ChunkError> {
         let Self(Link { slot, network, disks }, member) = self;
         let disks = disks.lock().expect("one thread");

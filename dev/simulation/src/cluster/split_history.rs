@@ -1,4 +1,5 @@
-//! Split history: the option in the nodes' files, and the check that every voter has all history of its shard.
+//! Configures and checks split history, the mode in which only a shard's voters store its messages. Every
+//! voter must have the shard's complete history.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,17 +15,22 @@ use openraft::async_runtime::WatchReceiver;
 use super::{Cluster, SimHost};
 use crate::violation::{Violation, ensure};
 
-/// Time between two looks at the disk of a node. A copy that would hide a fault takes longer.
+/// Interval between two checks of the history on a node's disk. It is shorter than a history copy, which
+/// could otherwise hide a violation.
 const CHECK_EVERY_MS: u64 = 100;
 
 #[derive(Default)]
 pub(super) struct HistoryChecker {
     is_active: bool,
-    /// The last committed voters that any node has known.
+    /// The latest committed voter set that any node has reported for each shard, with the log ID of that
+    /// membership.
     voters: BTreeMap<ShardId, (Option<LogId>, BTreeSet<u64>)>,
     next_check_ms: BTreeMap<usize, u64>,
-    /// Members that have lacked a shard's history since they last voted in it.
+    /// The (member ID, shard) pairs for which the member has been missing message history since it was last a
+    /// voter of the shard.
     lacking: BTreeSet<(u64, ShardId)>,
+    /// Number of times that a member with incomplete history of a shard became a voter with the complete
+    /// history.
     moved: u64,
 }
 
@@ -55,21 +61,23 @@ impl Cluster {
         let is_due = checker.next_check_ms.get(&slot).is_none_or(|at| *at <= self.now_ms);
         for (shard, group) in node.shards().zip(&node.groups).skip(1) {
             let committed = group.raft.metrics().borrow_watched().committed_membership_config.clone();
-            let (at, voters) = checker.voters.entry(shard).or_default();
-            if *committed.log_id() > *at {
-                (*at, *voters) = (*committed.log_id(), committed.voter_ids().collect());
+            let (known_log_id, voters) = checker.voters.entry(shard).or_default();
+            if *committed.log_id() > *known_log_id {
+                *known_log_id = *committed.log_id();
+                *voters = committed.voter_ids().collect();
             }
             let Some(Ok(Catalog { cutoff, .. })) = is_due.then(|| Catalog::newest(&node.snapshots, shard))
             else {
                 continue;
             };
             checker.next_check_ms.insert(slot, self.now_ms + CHECK_EVERY_MS);
-            // A disk that was damaged or put back may start from a snapshot of the time before its copy.
+            // A corrupted or rolled-back disk may start from a snapshot that predates its copy of the
+            // history.
             if voters.contains(&node.me.0) && !self.disk_checker.excused.contains(&node.me.0) {
                 ensure!(
                     cutoff.is_none(),
                     Acknowledged,
-                    "node {slot} votes in shard {shard}, and lacks history up to {cutoff:?}"
+                    "node {slot} is a voter of shard {shard}, but is missing history up to {cutoff:?}"
                 );
                 checker.moved += u64::from(checker.lacking.remove(&(node.me.0, shard)));
             } else if !cutoff.is_none() {
@@ -87,9 +95,9 @@ impl Cluster {
         self.history_checker.moved
     }
 
-    fn all_nodes(&self, is_so: impl Fn(&Node) -> bool) -> bool {
+    fn all_nodes(&self, predicate: impl Fn(&Node) -> bool) -> bool {
         let mut processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
-        processes.all(|process| process.inspect(|control| control.node().is_none_or(|node| is_so(&node))))
+        processes.all(|process| process.inspect(|control| control.node().is_none_or(|node| predicate(&node))))
     }
 
     pub(super) fn voters_have_history(&self) -> bool {
@@ -102,7 +110,8 @@ impl Cluster {
         })
     }
 
-    /// Whether no node copies history, and each knows where to read what it lacks.
+    /// Returns whether no node is copying message history, and every node can read its missing history from
+    /// another member.
     pub(crate) fn is_history_placed(&self) -> bool {
         self.all_nodes(|node| {
             node.stored_history().is_none_or(|stored| stored.shards_with(HistoryExtent::Copying).is_empty())

@@ -1,4 +1,5 @@
-//! A disk that divides background work into steps, between which other work runs and the power may fail.
+//! A disk wrapper that pauses background jobs at disk operations, so that other work can run or the power can
+//! fail in between.
 
 use std::{io, sync::Arc};
 
@@ -40,7 +41,7 @@ impl Disk for SteppingDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        // The file was flushed just before.
+        // The file was flushed just before the rename, so the job pauses here to simulate that flush.
         end_turn(match to.strip_prefix("snapshot-") {
             Some(shard) if shard.starts_with("00000") => Wait::Directory,
             Some(_) => Wait::Snapshot,

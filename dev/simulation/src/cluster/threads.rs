@@ -1,7 +1,8 @@
-//! The threads of a process that wait for the disk.
+//! Simulates the threads on which a chat node does blocking disk I/O.
 //!
-//! Background work is blocking code. To stop it between two disk operations, it runs on a thread of the system, which
-//! takes turns with the simulation: only one of the two runs at a time, so the seed still decides everything.
+//! A background job is blocking code. To pause it between two disk operations, it runs on an OS thread that
+//! alternates with the simulation's thread. Only one of the two runs at a time, so the run stays
+//! deterministic.
 
 use std::{
     cell::OnceCell,
@@ -26,11 +27,13 @@ use crate::{plan::Plan, rng::Rng};
 
 const MAX_STALL: Duration = Duration::from_secs(15);
 
-/// A flush of a snapshot that lasts until another job writes one too, or waits to. Jobs are short and rare, and would
-/// hardly ever overlap by chance.
+/// An injected fault that makes two snapshot jobs overlap.
+///
+/// It stalls one job's snapshot flush until another job flushes a snapshot or waits for a lock. Jobs are
+/// short and rare, so they would almost never overlap otherwise.
 #[derive(Default)]
 pub(crate) struct Stall {
-    /// The next such flush stalls.
+    /// Whether the next flush of a channel shard's snapshot will stall.
     is_due: AtomicBool,
     met: Notify,
 }
@@ -82,10 +85,11 @@ impl Threads for SimThreads {
                     }
                     Wait::Snapshot | Wait::Lock => {
                         stall.met.notify_waiters();
-                        // The state is the largest file.
+                        // The snapshot of the state is the largest file, so flushing it takes longer.
                         ms *= 4;
                     }
-                    // A node ends when it has received this one. The other shards must be able to get there first.
+                    // A node exits after it has received a snapshot of the directory shard. The delay lets
+                    // the other shards finish first.
                     Wait::Directory => ms += rng.below(600),
                     Wait::Other => {}
                 }
@@ -95,28 +99,31 @@ impl Threads for SimThreads {
     }
 }
 
-/// The reason for which a job ends its turn.
+/// The operation that a background job is waiting for when it yields to the simulation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wait {
     /// The flush of a channel shard's snapshot.
     Snapshot,
-    /// The flush of the directory's snapshot.
+    /// The flush of the directory shard's snapshot.
     Directory,
     Lock,
-    /// Another operation of the disk.
+    /// Any other disk operation.
     Other,
 }
 
 thread_local! {
-    /// On the thread of a job: ends its turn, and receives the next one.
-    static TURNS: OnceCell<(mpsc::Sender<Option<Wait>>, mpsc::Receiver<()>)> = const { OnceCell::new() };
+    /// The channels through which a background job yields to the simulation and is resumed. Set only on a
+    /// job's thread.
+    static JOB_CHANNELS: OnceCell<(mpsc::Sender<Option<Wait>>, mpsc::Receiver<()>)> = const { OnceCell::new() };
 }
 
-/// Ends the turn of the job on this thread, and waits for its next one. Returns false if this is no job's thread.
+/// Pauses the background job on the current thread until the simulation resumes it.
+///
+/// Returns `false` immediately if the current thread does not run a background job.
 pub(super) fn end_turn(wait: Wait) -> bool {
-    TURNS.with(|turns| {
-        let Some((ended, next)) = turns.get() else { return false };
-        if ended.send(Some(wait)).is_err() || next.recv().is_err() {
+    JOB_CHANNELS.with(|channels| {
+        let Some((yield_sender, resume_receiver)) = channels.get() else { return false };
+        if yield_sender.send(Some(wait)).is_err() || resume_receiver.recv().is_err() {
             // The process is gone, so the job must not touch the disk again.
             resume_unwind(Box::new(()));
         }
@@ -124,49 +131,52 @@ pub(super) fn end_turn(wait: Wait) -> bool {
     })
 }
 
-/// Blocking work that runs only during [`Job::step`]. Dropping it ends the work where it is.
+/// A blocking job on its own thread, which runs only during calls to [`Job::step`]. Dropping the job aborts
+/// it.
 struct Job {
-    turns: Option<mpsc::Sender<()>>,
-    /// The end of each turn; `None` after the last.
-    ended: mpsc::Receiver<Option<Wait>>,
+    resume_sender: Option<mpsc::Sender<()>>,
+    /// Receives the reason each time the job yields, and `None` when the job has finished.
+    yield_receiver: mpsc::Receiver<Option<Wait>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Job {
     fn new(work: Box<dyn FnOnce() + Send>) -> Self {
-        let ((turns, next), (end, ended)) = (mpsc::channel(), mpsc::channel());
+        let (resume_sender, resume_receiver) = mpsc::channel();
+        let (yield_sender, yield_receiver) = mpsc::channel();
         #[cfg(feature = "mutations")]
         let mutation = chat_state::known_bugs::active();
         let thread = thread::spawn(move || {
             #[cfg(feature = "mutations")]
             chat_state::known_bugs::activate(mutation);
-            if next.recv().is_ok() {
-                TURNS.with(|turns| drop(turns.set((end.clone(), next))));
+            if resume_receiver.recv().is_ok() {
+                JOB_CHANNELS.with(|channels| drop(channels.set((yield_sender.clone(), resume_receiver))));
                 work();
-                let _ = end.send(None);
+                let _ = yield_sender.send(None);
             }
         });
-        Self { turns: Some(turns), ended, thread: Some(thread) }
+        Self { resume_sender: Some(resume_sender), yield_receiver, thread: Some(thread) }
     }
 
-    /// Runs the work until it waits; `None` when it is done.
+    /// Runs the job until it yields, and returns what it waits for. Returns `None` when the job has finished.
     fn step(&mut self) -> Option<Wait> {
-        self.turns.as_ref()?.send(()).ok()?;
-        self.ended.recv().expect("background work does not panic")
+        self.resume_sender.as_ref()?.send(()).ok()?;
+        self.yield_receiver.recv().expect("background work does not panic")
     }
 }
 
 impl Drop for Job {
     fn drop(&mut self) {
-        self.turns = None;
+        self.resume_sender = None;
         if let Some(thread) = self.thread.take() {
-            // Unfinished work ends by unwinding.
+            // An unfinished job exits by unwinding, so the join may return an error.
             let _ = thread.join();
         }
     }
 }
 
-/// A writer that is delayed before every turn. What it receives meanwhile is in memory only.
+/// Wraps the log's writer task and delays each poll by a random time, to simulate a slow disk. Data submitted
+/// during the delay is not yet durable.
 struct SlowWriter {
     writer: BoxFuture<'static, ()>,
     rng: Rng,

@@ -1,4 +1,5 @@
-//! Reads a replica's history, and compares it with the plain lists. An answer is complete or an error.
+//! Reads a replica's message history and compares it with the reference model. A query must return either a
+//! complete result or an error.
 
 use std::{ops::Range, sync::Arc};
 
@@ -18,8 +19,9 @@ use crate::{
     violation::{Checker, Violation, ensure},
 };
 
+/// The reason why a check of the message history failed.
 pub(crate) enum Failure {
-    /// A fault may explain it.
+    /// The history could not be read. This is acceptable if an injected fault explains the error.
     Unreadable(HistoryError),
     Wrong(Violation),
 }
@@ -36,7 +38,8 @@ impl From<Violation> for Failure {
     }
 }
 
-/// In a settled room, every channel is readable and complete.
+/// Checks that the history of every channel is readable and complete. Call this only after the room has
+/// recovered from all faults.
 pub(crate) fn check_all(
     shards: &[ChannelShard],
     store: &SegmentStore,
@@ -53,13 +56,15 @@ pub(crate) fn check_all(
     })
 }
 
-/// Reads all of a channel. The segments may lack what was removed up to the entry `compacted`.
+/// Reads a channel's entire history, checks it against the reference model, and returns it.
+///
+/// Messages that were deleted by log entries up to `compacted_through` may be missing.
 fn whole(
     shard: &ChannelShard,
     channel: ChannelId,
     store: &SegmentStore,
     plain: &PlainHistory,
-    compacted: Index,
+    compacted_through: Index,
 ) -> Result<Vec<Record>, Failure> {
     let read =
         store.answer(&Query::new([shard.history(channel)], Page::Latest(None), usize::MAX, u32::MAX))?;
@@ -67,28 +72,39 @@ fn whole(
     let stored = plain.of(channel).iter().filter(|stored| stored.event.position <= shard.position());
     for (position, gone_at) in stored.map(|stored| (stored.event.position, stored.gone_at)) {
         if shown.next_if_eq(&position).is_some() {
-            // The replica may be in the middle of its last entry.
+            // The replica may have applied only part of its last entry.
             let exists = gone_at.is_none_or(|at| at >= shard.index());
             ensure!(
                 exists,
                 Reading,
-                "{channel:?} shows message {position}, which entry {gone_at:?} has removed"
+                "{channel:?} returns message {position}, which entry {gone_at:?} deleted"
             );
         } else {
-            let is_gone = gone_at.is_some_and(|at| at <= compacted);
-            ensure!(is_gone, Acknowledged, "{channel:?} lacks message {position} at entry {}", shard.index());
+            let is_gone = gone_at.is_some_and(|at| at <= compacted_through);
+            ensure!(
+                is_gone,
+                Acknowledged,
+                "{channel:?} is missing message {position} at entry {}",
+                shard.index()
+            );
         }
     }
-    ensure!(shown.peek().is_none(), Reading, "{channel:?} shows {:?} out of place", shown.peek());
+    ensure!(
+        shown.peek().is_none(),
+        Reading,
+        "{channel:?} returns the unexpected or misordered message {:?}",
+        shown.peek()
+    );
     Ok(read)
 }
 
-/// A query of any form, and the part of all messages that answers it.
-fn some_page(all: &[Record], limit: usize, rng: &mut Rng) -> (Page, Range<usize>) {
-    let (len, [at, other]) = (all.len(), [(); 2].map(|()| rng.index(all.len())));
-    let by_time = rng.one_in(2) && all.is_sorted_by(|one, next| one.event.time_ms < next.event.time_ms);
+/// Returns a random history query, and the range of `records` that the query must return.
+fn some_page(records: &[Record], limit: usize, rng: &mut Rng) -> (Page, Range<usize>) {
+    let len = records.len();
+    let [at, other] = [(); 2].map(|()| rng.index(len));
+    let by_time = rng.one_in(2) && records.is_sorted_by(|one, next| one.event.time_ms < next.event.time_ms);
     let anchor = |nth: usize| {
-        let Record { source, event, .. } = &all[nth];
+        let Record { source, event, .. } = &records[nth];
         if by_time {
             Anchor::Time(event.time_ms)
         } else {
@@ -111,15 +127,19 @@ fn some_page(all: &[Record], limit: usize, rng: &mut Rng) -> (Page, Range<usize>
 }
 
 impl NodeHistory {
-    /// Checks one channel, and sometimes begins or ends a backup. `newest` is the room's last entry of the shard.
+    /// Checks the history of a random channel against the reference model, and occasionally starts or
+    /// verifies a backup.
+    ///
+    /// `last_committed` is the index of the shard's last committed entry.
     pub(crate) fn audit(
         &mut self,
         shard: &ChannelShard,
-        (plain, newest): (&PlainHistory, Index),
+        plain: &PlainHistory,
+        last_committed: Index,
         rng: &mut Rng,
     ) -> Result<(), Failure> {
-        match self.backup.take_if(|(of, _)| *of == shard.shard() && rng.one_in(2)) {
-            Some((id, snapshot)) => self.check_backup(id, &snapshot, (plain, newest))?,
+        match self.backup.take_if(|(id, _)| *id == shard.shard() && rng.one_in(2)) {
+            Some((id, snapshot)) => self.check_backup(id, &snapshot, plain, last_committed)?,
             None if self.backup.is_none() && rng.one_in(2) => {
                 self.backup = Some((shard.shard(), shard.snapshot()));
             }
@@ -130,8 +150,8 @@ impl NodeHistory {
             return Ok(());
         }
         let (channel, catalog) = (*rng.pick(&channels), self.store.catalog(shard.shard()));
-        // A replica that lags reads the segments of one that is ahead.
-        let all = whole(shard, channel, &self.store, plain, newest)?;
+        // A lagging replica may read segments written by a replica that is further ahead.
+        let all = whole(shard, channel, &self.store, plain, last_committed)?;
         if all.is_empty() {
             return Ok(());
         }
@@ -142,10 +162,10 @@ impl NodeHistory {
             Err(HistoryError::Unavailable(reason)) if reason == TIMEOUT => return Ok(()),
             read => read?,
         };
-        // The second read may come from another node, which has removed more.
-        if catalog != self.store.catalog(shard.shard())
-            || (!catalog.cutoff.is_none() && shard.index() < newest)
-        {
+        // The second read may have come from another node that has deleted more messages.
+        let has_catalog_changed = catalog != self.store.catalog(shard.shard());
+        let may_read_from_newer_node = !catalog.cutoff.is_none() && shard.index() < last_committed;
+        if has_catalog_changed || may_read_from_newer_node {
             return Ok(());
         }
         let [read, expected] =
@@ -154,12 +174,15 @@ impl NodeHistory {
         Ok(())
     }
 
-    /// Copies the segments, which may have been compacted since the snapshot, and restores them to an empty disk.
+    /// Backs up a shard's history, restores it to an empty disk, and checks the result.
+    ///
+    /// The history may have been compacted since `snapshot` was taken.
     fn check_backup(
         &self,
         id: ShardId,
         snapshot: &channels::Snapshot,
-        (plain, newest): (&PlainHistory, Index),
+        plain: &PlainHistory,
+        last_committed: Index,
     ) -> Result<(), Failure> {
         let Some(retention) = snapshot.retention() else { return Ok(()) };
         let disk = SnapshotStore::new(Arc::new(MemoryDisk::new()));
@@ -174,6 +197,8 @@ impl NodeHistory {
         ensure!(saved.is_ok(), Recovery, "a backup of shard {id} cannot be restored: {saved:?}");
         let store = SegmentStore::new(Arc::new(disk), id.0, LIMITS);
         store.reload(id)?;
-        shard.channels().try_for_each(|channel| whole(&shard, channel.id, &store, plain, newest).map(drop))
+        shard
+            .channels()
+            .try_for_each(|channel| whole(&shard, channel.id, &store, plain, last_committed).map(drop))
     }
 }

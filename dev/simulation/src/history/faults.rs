@@ -1,4 +1,5 @@
-//! Erasures, changes of the limits, and damage to the chunks of a member.
+//! Injects events that affect message history: erasing a user's messages, changing the retention limits, and
+//! corrupting chunks.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,10 @@ use super::NodeHistory;
 use crate::{node::Node, violation::Violation, world::World};
 
 impl World {
-    /// A node erases the messages of somebody who has left, as it does for an account.
+    /// Makes the node on host `slot` erase the messages of a random user who has left, as it would for an
+    /// account.
+    ///
+    /// If no erasure is possible yet, a random client may be told to quit instead.
     pub(crate) fn erase_author(&mut self, slot: usize) {
         let shard = self.env.rng.pick(&self.reference.channels).shard();
         let messages = self
@@ -23,20 +27,23 @@ impl World {
             .iter()
             .filter(|event| !self.reference.history.is_erased(shard, event));
         let authors = messages.filter_map(|event| event.author()?.guest());
-        let left: Vec<_> = authors.filter(|user| self.reference.is_released(*user)).collect();
+        let departed: Vec<_> = authors.filter(|user| self.reference.is_released(*user)).collect();
         if !self.accepts_clients(slot) {
             return;
         }
-        if left.is_empty() || self.reference.lowest_level() < SEGMENTS_SINCE {
+        if departed.is_empty() || self.reference.lowest_level() < SEGMENTS_SINCE {
             let client = self.env.rng.index(self.clients.len());
             self.clients[client].quits_next |= self.env.rng.one_in(2);
             return;
         }
-        let user = *self.env.rng.pick(&left);
+        let user = *self.env.rng.pick(&departed);
         self.erase(slot, shard, user);
     }
 
-    /// Few runs end with an erasure that no merge has followed. This one has to cause its rewrite by itself.
+    /// Erases the messages of the first guest author in each channel shard.
+    ///
+    /// This tests that an erasure triggers a segment rewrite by itself. In most runs, an ordinary compaction
+    /// follows the last erasure and would hide a missing rewrite.
     pub(super) fn erase_first_authors(&mut self) {
         let slot = (0..self.node_slots.len()).find(|slot| self.accepts_clients(*slot));
         let Some(slot) = slot.filter(|_| self.reference.lowest_level() >= SEGMENTS_SINCE) else { return };
@@ -60,7 +67,7 @@ impl World {
         self.counts.erasures += 1;
     }
 
-    /// All nodes get other limits, lower or higher.
+    /// Sets new random history retention limits on all nodes. The limits may be lower or higher than before.
     pub(crate) fn change_history_limits(&mut self) {
         let max_messages = *self.env.rng.pick(&[5, 40, 10_000, 10_000]);
         let max_age_ms = *self.env.rng.pick(&[2_000, 6_000, 1 << 29, 1 << 29]);
@@ -70,7 +77,8 @@ impl World {
         }
     }
 
-    /// Flips a bit in a chunk of a running member, which has to repair it while clients read.
+    /// Flips a bit in a history chunk of a running node, and runs the simulation until the node has repaired
+    /// the chunk. Clients keep reading in the meantime.
     pub(crate) fn damage_chunk(&mut self, slot: usize, shard: ShardId) -> Result<(), Violation> {
         let listed = |world: &mut Self| {
             world.history_at(slot).map(|history| history.store.catalog(shard).files()).unwrap_or_default()
@@ -94,7 +102,8 @@ impl World {
             let is_due = world.env.now_ms() >= found_at_ms;
             let read = world.cluster().faulty_disk(slot).disk().read(&file.name);
             let Some(history) = world.history_at(slot) else { return false };
-            // It stays until no snapshot lists it, unless the repair has written the same chunk.
+            // The corrupted file stays until no snapshot references it, unless the repair rewrites the same
+            // chunk.
             history.is_damaged = read.is_ok_and(|bytes| crc32c::crc32c(&bytes) != chunk.crc);
             let is_unnoticed = history.store.damaged(shard).is_empty()
                 && history.store.catalog(shard).files().contains(&chunk);

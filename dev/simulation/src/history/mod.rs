@@ -1,7 +1,11 @@
-//! A node's real segments, so small that a few messages fill blocks and chunks, and are compacted often.
+//! Runs and checks a chat node's real message history storage. The size limits are so small that a few
+//! messages fill a block or chunk, and compaction is frequent.
 //!
-//! At each `tick.rs`, `audit.rs` may compare their pages and backups with the plain lists of `model.rs`. `faults.rs` erases
-//! messages and damages chunks, `reads.rs` lets reads fail, and `purge.rs` looks for removed text at the end.
+//! - `tick.rs` does the periodic work, and occasionally calls `audit.rs`.
+//! - `audit.rs` compares query results and backups with the reference model in `model.rs`.
+//! - `faults.rs` erases messages and corrupts chunks.
+//! - `failing_reads.rs` injects read errors.
+//! - `purge.rs` checks at the end of a run that deleted text is no longer stored.
 
 pub(crate) mod audit;
 mod faults;
@@ -32,13 +36,14 @@ const OPTIONS: Options = Options {
 };
 const LIMITS: MemoryLimits = MemoryLimits { cache_bytes: 8 << 10, recent_bytes: 0 };
 
+/// The message history storage of one simulated chat node.
 pub(crate) struct NodeHistory {
     pub(crate) store: Arc<SegmentStore>,
     pub(crate) writer: SnapshotWriter,
     reads: Arc<FailingReads>,
-    /// The state of a backup whose segments are yet to be copied.
+    /// The shard and snapshot of a backup in progress, whose history segments have not been copied yet.
     backup: Option<(ShardId, channels::Snapshot)>,
-    /// A chunk was damaged on purpose, so reads may fail.
+    /// Whether a history chunk was deliberately corrupted, so that read errors are expected.
     pub(crate) is_damaged: bool,
 }
 
@@ -56,19 +61,22 @@ impl NodeHistory {
         Ok(Self { store, writer, reads, backup: None, is_damaged: false })
     }
 
-    /// As in a node, a snapshot that fails is left out.
+    /// Prepares a snapshot of `shard`. Returns `None` if there is nothing to save or the preparation fails,
+    /// because a real node also skips failed snapshots.
     pub(crate) fn prepare(&mut self, worker: &Worker, shard: ShardId) -> Option<NewSnapshot> {
         self.writer.prepare(&PendingSnapshot::of(worker.directory(), worker.channels(), shard)?).ok()?
     }
 
-    /// Runs a step of compaction, in which a read may fail, and some of a copy.
+    /// Runs one compaction step, during which a read may fail. Then copies a random number of missing history
+    /// chunks from other nodes.
     pub(crate) fn compact(&mut self, rng: &mut Rng) {
         self.reads.failing(rng.below(40), || self.writer.compact());
         while self.writer.copy().is_some() && !rng.one_in(6) {}
     }
 
     pub(crate) fn excuses(&self, error: &HistoryError) -> bool {
-        // Other nodes may be down or cut off. In a settled room, every page has to be readable.
+        // Other nodes may be down or unreachable. The final check, after all faults have stopped, accepts no
+        // read errors.
         matches!(error, HistoryError::Replica { .. } | HistoryError::NoReplica { .. })
             || (self.is_damaged && matches!(error, HistoryError::Chunk { .. }))
     }

@@ -1,4 +1,5 @@
-//! The history of each channel as a plain list. The rules of what stays are deliberately written here a second time.
+//! A reference model that stores each channel's message history as a plain list. It deliberately reimplements
+//! the retention rules, so that it can check the real implementation.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,21 +10,23 @@ use chat_state::{
     ids::{ChannelId, Index, PersonId, Position, ShardId},
 };
 
+/// The expected message history of every channel.
 #[derive(Default)]
 pub(crate) struct PlainHistory {
-    /// Otherwise no limit may remove a message, whatever the clocks and the configurations do.
+    /// Whether the model applies the history retention limits. If `false`, the limits must not delete any
+    /// message, regardless of clock jumps and configuration.
     pub(crate) follows_limits: bool,
     channels: BTreeMap<ChannelId, Vec<Stored>>,
     expired_before_ms: BTreeMap<ShardId, u64>,
-    /// Position of the last erasure of each author.
+    /// Position of the latest event that erased an author's messages, for each shard and author.
     erased: BTreeMap<(ShardId, PersonId), Position>,
 }
 
 pub(crate) struct Stored {
     pub(crate) event: Arc<Event>,
-    /// The entry that removed it.
+    /// Index of the log entry that deleted the message, or `None` if the message still exists.
     pub(crate) gone_at: Option<Index>,
-    /// Whether its text has to leave the disks.
+    /// Whether the message has expired or was erased, so that its text must be removed from storage.
     pub(crate) is_to_purge: bool,
 }
 
@@ -32,7 +35,7 @@ impl PlainHistory {
         Self { follows_limits, ..Self::default() }
     }
 
-    /// Every message that the channel has ever had.
+    /// Returns all messages that were ever stored in the channel, including deleted messages.
     pub(crate) fn of(&self, channel: ChannelId) -> &[Stored] {
         self.channels.get(&channel).map_or(&[], Vec::as_slice)
     }
@@ -47,7 +50,8 @@ impl PlainHistory {
         all.any(|stored| stored.event.position == position && stored.gone_at.is_some())
     }
 
-    /// Whether the event is an erased message, of any conversation.
+    /// Returns whether `event` is a channel message or direct message that was erased along with its author's
+    /// other messages.
     pub(crate) fn is_erased(&self, shard: ShardId, event: &Event) -> bool {
         event
             .author()
@@ -55,7 +59,8 @@ impl PlainHistory {
             .is_some_and(|at| event.position < *at)
     }
 
-    /// The shard has begun an entry.
+    /// Deletes the messages that exceed the shard's retention limits. Called when the shard starts to apply a
+    /// log entry.
     pub(crate) fn age(&mut self, shard: &ChannelShard) {
         if self.follows_limits {
             let before_ms = self.expired_before_ms.entry(shard.shard()).or_default();
@@ -84,7 +89,8 @@ impl PlainHistory {
         }
     }
 
-    /// The shard has ended an entry. A channel may have ended with it.
+    /// Marks the messages of channels that no longer exist as deleted. Called after the shard has applied a
+    /// log entry.
     pub(crate) fn end(&mut self, shard: &ChannelShard) {
         let has_ended =
             |channel: &ChannelId| channel.shard == shard.shard() && shard.channel(*channel).is_none();

@@ -1,4 +1,5 @@
-//! Checks that erased and expired text leaves the disks or the store of an idle room within a day.
+//! Checks that erased and expired messages are physically removed from storage within a day, even if the room
+//! is idle.
 
 use std::collections::BTreeSet;
 
@@ -17,15 +18,21 @@ use crate::{
 };
 
 const HOUR_MS: i64 = 3_600_000;
-/// The hours that a real segment waits so that erasures share its rewrite are seconds here.
+/// Maximum number of simulated hours to wait for deleted text to disappear from storage.
+///
+/// This excludes the hours that a real node waits to batch erasures into one rewrite, because the simulation
+/// shortens that delay to seconds.
 const HOURS: usize = 11;
-/// Time in which the nodes do what an hour has made due.
+/// Time that the nodes get to run their pending work after each one-hour clock jump.
 const WORK_MS: u64 = 4_000;
 
-/// The texts of clients that a file has, also in compressed blocks. They have the form `m1.2.3`.
+/// Returns the identifiers of all client messages in `file`, including those in zstd-compressed blocks.
+///
+/// A message text starts with an identifier such as `m1.2.3`, which is returned without the `m`.
 fn texts_in(file: &[u8]) -> BTreeSet<Vec<u8>> {
     let (mut bytes, mut rest) = (Vec::new(), file);
-    // Not the compressed bytes: they may have `m1.2.3` as the beginning of `m1.2.34`.
+    // Search only the decompressed bytes. In the compressed bytes, `m1.2.3` may appear as a fragment of
+    // `m1.2.34`.
     while let Ok(length) = zstd::zstd_safe::find_frame_compressed_size(rest)
         && zstd::stream::copy_decode(&rest[..length], &mut bytes).is_ok()
     {
@@ -39,7 +46,9 @@ fn texts_in(file: &[u8]) -> BTreeSet<Vec<u8>> {
 }
 
 impl World {
-    /// Leaves out a single node, which takes snapshots at random here.
+    /// Checks that the text of erased and expired messages is eventually removed from storage.
+    ///
+    /// Single-node rooms are skipped, because the simulation takes their snapshots at random times.
     pub(crate) fn check_purge(&mut self) -> Result<(), Violation> {
         if self.plan.has_short_history {
             self.erase_first_authors();
@@ -79,7 +88,10 @@ impl World {
         Ok(())
     }
 
-    /// While the clocks are behind the log, its time stands still, and no hour passes.
+    /// Moves all wall clocks forward to the log's latest timestamp.
+    ///
+    /// The log's time does not advance while the clocks are behind it, so later clock jumps would have no
+    /// effect.
     fn catch_up_with_log_time(&mut self) {
         self.correct_clocks();
         let times = self.reference.channels.iter().map(ChannelShard::time_ms);
@@ -87,7 +99,9 @@ impl World {
         self.jump_clocks(log_ms.saturating_sub(self.env.now().unix_ms).cast_signed());
     }
 
-    /// An idle room notices an hour by its monotonic clock, which cannot jump. An entry without effect shows it the time.
+    /// Appends a no-op entry to every shard, so that the shard sees the current wall-clock time.
+    ///
+    /// An idle room measures time with its monotonic clock, which does not jump.
     fn touch_shards(&mut self) {
         let mut nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
         let Some(node) = nodes.find(|node| node.accepts_clients()) else { return };

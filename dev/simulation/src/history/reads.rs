@@ -1,4 +1,4 @@
-//! A disk or store that fails a single read.
+//! A wrapper around chunk storage that can inject a single read error.
 
 use std::{
     ops::Range,
@@ -15,7 +15,7 @@ pub(super) const TIMEOUT: &str = "the read has timed out";
 
 pub(super) struct FailingReads {
     chunks: Arc<dyn Chunks>,
-    /// Reads that succeed before one fails.
+    /// Number of reads that will succeed before the injected error, or `None` if no error is scheduled.
     left: Mutex<Option<u64>>,
 }
 
@@ -24,9 +24,9 @@ impl FailingReads {
         Self { chunks, left: Mutex::default() }
     }
 
-    /// Runs a function whose read fails after so many others.
-    pub(super) fn failing<T>(&self, after: u64, run: impl FnOnce() -> T) -> T {
-        *self.left() = Some(after);
+    /// Calls `run`, and makes one read fail during the call after `successful_reads` reads have succeeded.
+    pub(super) fn failing<T>(&self, successful_reads: u64, run: impl FnOnce() -> T) -> T {
+        *self.left() = Some(successful_reads);
         let result = run();
         *self.left() = None;
         result

@@ -1,14 +1,15 @@
-//! The work of a node on its history at each tick of a worker.
+//! The message history work that a chat node does at each worker tick.
 
 use super::audit::Failure;
 use crate::{env::Env, node::Node, reference::ReferenceReplica};
 
-/// Of the ticks of a worker.
+/// Average number of worker ticks between two checks of the message history.
 const AUDIT_ONE_IN: u64 = 8;
 const LONG_TAIL_BYTES: u64 = 2_000;
 
 impl Node {
-    /// The part of a tick that concerns history.
+    /// Runs the message history work for one tick of `worker`. Occasionally checks the history or saves a
+    /// snapshot.
     pub(crate) fn use_history(
         &mut self,
         worker: usize,
@@ -19,12 +20,13 @@ impl Node {
         sim_worker.use_segments(env.now(), |error| history.excuses(error))?;
         let shard = env.rng.pick(sim_worker.worker.channels());
         if !self.has_lost_entries && env.rng.one_in(AUDIT_ONE_IN) {
-            match history.audit(shard, (&reference.history, reference.last(shard.shard())), &mut env.rng) {
+            match history.audit(shard, &reference.history, reference.last(shard.shard()), &mut env.rng) {
                 Err(Failure::Unreadable(error)) if history.excuses(&error) => {}
                 audited => audited?,
             }
         }
-        // A node with a long tail looks for the snapshot of another, and writes one itself if there is none.
+        // A node with many messages in memory looks for a newer snapshot from another node, and writes one
+        // itself if there is none.
         if shard.tail_bytes() > LONG_TAIL_BYTES
             && env.rng.one_in(4)
             && history.store.reload(shard.shard())?.through <= shard.stored_through()

@@ -1,4 +1,4 @@
-//! The chunks in the store. Nodes reach them at once, without a connection.
+//! The history chunks in the simulated store. Nodes access them instantly, without a simulated connection.
 
 use std::{
     collections::BTreeMap,
@@ -19,9 +19,9 @@ pub(crate) struct StoredChunks(Mutex<Contents>);
 
 #[derive(Default)]
 pub(super) struct Contents {
-    /// The snapshots that nodes may see.
+    /// The latest snapshot of each shard that is visible to nodes.
     pub(super) saved: BTreeMap<ShardId, Arc<Saved>>,
-    /// Chunks that no snapshot has listed yet.
+    /// Uploaded chunks that no snapshot references yet.
     pub(super) uploads: BTreeMap<(ShardId, ChunkRef), Vec<u8>>,
 }
 

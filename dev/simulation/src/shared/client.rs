@@ -1,4 +1,5 @@
-//! The client of the modelled store, as the real log calls it. A call waits until the simulation answers it.
+//! The store client that the real log code calls in the simulation. Each call is queued until the simulation
+//! completes it.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -23,7 +24,7 @@ use super::store::Reply;
 
 pub(super) type Answer<T> = oneshot::Sender<Result<T, StoreError>>;
 
-/// A command before it is sent. The lineage is added then.
+/// A store command that the log has issued but that has not been sent yet.
 pub(super) enum Command {
     Append(ShardId, Arc<[u8]>, Hint),
     Save(Box<NewSnapshot>),
@@ -31,15 +32,16 @@ pub(super) enum Command {
     Leave(Incarnation),
 }
 
-/// Calls of the log that the simulation has yet to take.
+/// The log's calls to the store that the simulation has not processed yet.
 #[derive(Default)]
 pub(super) struct Calls {
     pub(super) commands: Vec<(Command, Answer<Reply>)>,
-    /// Reads for lagging workers: the entries of a shard behind an index.
+    /// Pending range reads for lagging workers. Each asks for the entries of a shard after an index.
     pub(super) ranges: Vec<(ShardId, Index, Answer<Vec<StoredEntry>>)>,
-    /// The reader waits for new entries.
+    /// The reply channel of the log reader's pending request for new entries, if there is one.
     pub(super) read: Option<Answer<Batch>>,
-    /// It has begun to wait for a hint for this node, at most for so long.
+    /// The node and the timeout of a read that has just started to wait for a hint (a notification of new
+    /// entries).
     pub(super) hinted: Option<(Incarnation, Duration)>,
 }
 
@@ -51,7 +53,8 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Must be called inside the process's runtime, whose clock it uses.
+    /// Creates a client. Must be called inside the process's Tokio runtime, because the client uses that
+    /// runtime's clock.
     pub(super) fn new() -> Self {
         Self { calls: Arc::default(), election: Arc::default(), started: Instant::now() }
     }
@@ -65,13 +68,13 @@ impl Client {
     }
 
     async fn call<T>(&self, queue: impl FnOnce(&mut Calls, Answer<T>)) -> Result<T, StoreError> {
-        let (answer, result) = oneshot::channel();
-        queue(&mut self.calls(), answer);
+        let (reply_to, result) = oneshot::channel();
+        queue(&mut self.calls(), reply_to);
         result.await.expect("the simulation answers every call of a process that runs")
     }
 
     async fn run(&self, command: Command) -> Result<Reply, StoreError> {
-        match self.call(|calls, answer| calls.commands.push((command, answer))).await? {
+        match self.call(|calls, reply_to| calls.commands.push((command, reply_to))).await? {
             Reply::OtherLineage => Err(StoreError::Unavailable("another lineage".to_owned())),
             Reply::Full => Err(full()),
             reply => Ok(reply),
@@ -108,13 +111,13 @@ impl Store for Client {
         }
     }
 
-    /// The simulation keeps the reader's position.
+    /// Returns a reader. `_after` is ignored because the simulation tracks the read position itself.
     fn reader(&self, _after: Vec<Index>) -> Self {
         self.clone()
     }
 
     async fn range(&self, shard: ShardId, after: Index, _: usize) -> Result<Vec<StoredEntry>, StoreError> {
-        self.call(|calls, answer| calls.ranges.push((shard, after, answer))).await
+        self.call(|calls, reply_to| calls.ranges.push((shard, after, reply_to))).await
     }
 
     async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
@@ -149,10 +152,14 @@ impl Store for Client {
 
 impl Reader for Client {
     async fn next(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
-        Ok(self.call(|calls, answer| calls.read = Some(answer)).await?.entries)
+        Ok(self.call(|calls, reply_to| calls.read = Some(reply_to)).await?.entries)
     }
 
     async fn next_hinted(&mut self, node: Incarnation, timeout: Duration) -> Result<Batch, StoreError> {
-        self.call(|calls, answer| (calls.read, calls.hinted) = (Some(answer), Some((node, timeout)))).await
+        self.call(|calls, reply_to| {
+            calls.read = Some(reply_to);
+            calls.hinted = Some((node, timeout));
+        })
+        .await
     }
 }

@@ -1,4 +1,4 @@
-//! Data of the store, and how its commands change them.
+//! The contents of the simulated store, and the changes that commands make to them.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -13,44 +13,46 @@ use chat_state::ids::{Incarnation, Index, ShardId};
 
 #[derive(Clone)]
 pub(super) struct Data {
-    /// By shard, the directory first.
+    /// The log of each shard, indexed by shard ID.
     heads: Vec<Head>,
+    /// The heartbeat counter of each chat node.
     pub(super) nodes: BTreeMap<Incarnation, u64>,
     pub(super) leader: Option<Incarnation>,
-    /// Number of entries that were ever appended, over all shards.
+    /// Total number of entries ever appended, across all shards.
     pub(super) appended: usize,
 }
 
 #[derive(Clone)]
 pub(super) struct Head {
-    /// The process that opened the current lineage.
-    pub(super) run: u64,
+    /// ID of the store process that started the current lineage. A new lineage starts after each restart,
+    /// when entries may have been lost.
+    pub(super) process_id: u64,
     pub(super) lineage: u32,
     pub(super) last: Index,
-    /// Oldest first, without gaps, up to `last`.
+    /// The retained entries in index order. They are contiguous and end at `last`.
     entries: VecDeque<Arc<StoredEntry>>,
     pub(super) saved: Option<Arc<Saved>>,
 }
 
-/// The current snapshot of a shard.
+/// A shard's current snapshot, with the contents of its chunks.
 pub(super) struct Saved {
     pub(super) snapshot: Snapshot,
-    /// The bytes of its chunks, in their order.
+    /// The contents of each chunk, in the same order as `snapshot.chunks`.
     pub(super) chunks: Vec<Vec<u8>>,
 }
 
-/// A command that changed something, with everything that determines the change.
+/// A deterministic change to the store's data. It is applied first in memory and later on disk.
 pub(super) enum Effect {
     Append(Arc<StoredEntry>),
-    Lineage { entry: Arc<StoredEntry>, run: u64, lineage: u32 },
+    Lineage { entry: Arc<StoredEntry>, process_id: u64, lineage: u32 },
     Save { shard: ShardId, saved: Arc<Saved> },
     Heartbeat { me: Incarnation, becomes_leader: bool, over: Vec<Incarnation> },
     Leave(Incarnation),
 }
 
 impl Data {
-    pub(super) fn new(shards: u16, run: u64) -> Self {
-        let head = Head { run, lineage: 0, last: Index(0), entries: VecDeque::new(), saved: None };
+    pub(super) fn new(shards: u16, process_id: u64) -> Self {
+        let head = Head { process_id, lineage: 0, last: Index(0), entries: VecDeque::new(), saved: None };
         Self { heads: vec![head; usize::from(shards) + 1], nodes: BTreeMap::new(), leader: None, appended: 0 }
     }
 
@@ -74,17 +76,18 @@ impl Data {
     pub(super) fn apply(&mut self, effect: &Effect) {
         match effect {
             Effect::Append(entry) => self.append(entry),
-            Effect::Lineage { entry, run, lineage } => {
+            Effect::Lineage { entry, process_id, lineage } => {
                 self.append(entry);
                 let head = &mut self.heads[usize::from(entry.shard.0)];
-                (head.run, head.lineage) = (*run, *lineage);
+                head.process_id = *process_id;
+                head.lineage = *lineage;
             }
             Effect::Save { shard, saved } => {
                 let head = &mut self.heads[usize::from(shard.0)];
-                // A node that lags by less than one snapshot still finds its entries.
+                // Keep the entries since the previous snapshot, for nodes that lag by less than one snapshot.
                 let before = head.saved.replace(Arc::clone(saved));
-                let least = before.map_or(Index(0), |saved| saved.snapshot.meta.index);
-                while head.entries.front().is_some_and(|entry| entry.index < least) {
+                let first_retained = before.map_or(Index(0), |saved| saved.snapshot.meta.index);
+                while head.entries.front().is_some_and(|entry| entry.index < first_retained) {
                     head.entries.pop_front();
                 }
             }
@@ -129,9 +132,9 @@ impl Head {
         self.entries.get(at)
     }
 
-    /// At most `most` entries that follow `index`, in order.
-    pub(super) fn after(&self, index: Index, most: usize) -> Vec<StoredEntry> {
-        let behind = usize::try_from((index.0 + 1).saturating_sub(self.first().0)).unwrap_or(usize::MAX);
-        self.entries.iter().skip(behind).take(most).map(|entry| StoredEntry::clone(entry)).collect()
+    /// Returns up to `limit` entries after `index`, in order.
+    pub(super) fn after(&self, index: Index, limit: usize) -> Vec<StoredEntry> {
+        let skipped = usize::try_from((index.0 + 1).saturating_sub(self.first().0)).unwrap_or(usize::MAX);
+        self.entries.iter().skip(skipped).take(limit).map(|entry| StoredEntry::clone(entry)).collect()
     }
 }

@@ -1,4 +1,7 @@
-//! Hints in the modelled store: they are lost, delayed and repeated, and must name every reader that their sender knew.
+//! Simulates hints, the notifications that tell chat nodes to read new entries from the store.
+//!
+//! Hints may be lost, delayed or duplicated. A hint must list every node on which its sender knew of a
+//! recipient.
 
 use std::collections::BTreeMap;
 
@@ -17,17 +20,21 @@ use crate::{
     violation::{Violation, ensure},
 };
 
-/// Longer than a node waits for a hint.
+/// Maximum delay of a hint (a notification of new entries). It exceeds the time for which a node waits for a
+/// hint.
 const MAX_DELAY_MS: u64 = 300;
 
 #[derive(Default)]
 pub(crate) struct Hints {
-    /// When hints arrive at each node that has waited for one.
+    /// The arrival times of pending hints (notifications of new entries), for each node that has ever waited
+    /// for one.
     arrivals: BTreeMap<Incarnation, Vec<u64>>,
-    /// The position of its shard that the sender of each request had applied.
+    /// For each request, the position in the target shard that the sending worker had applied when it sent
+    /// the request.
     views: BTreeMap<(SessionId, Generation, u32), Position>,
-    /// Waits that a hint has ended, and those that the timer has.
+    /// Number of times that a waiting reader was woken by a hint (a notification of new entries).
     pub(crate) received: u64,
+    /// Number of times that a waiting reader timed out without a notification.
     pub(crate) timeouts: u64,
 }
 
@@ -48,15 +55,20 @@ impl Hints {
         self.arrivals.get(&node).is_some_and(|arrivals| arrivals.iter().any(|at| *at <= now_ms))
     }
 
-    /// Ends a node's wait. Returns whether a hint has arrived.
+    /// Consumes the hints (notifications of new entries) that have reached `node` by `now_ms`. Returns
+    /// whether there were any.
     pub(super) fn take(&mut self, node: Incarnation, now_ms: u64) -> bool {
         let has_arrived = self.has_arrived(node, now_ms);
         self.arrivals.entry(node).or_default().retain(|at| *at > now_ms);
-        *(if has_arrived { &mut self.received } else { &mut self.timeouts }) += 1;
+        if has_arrived {
+            self.received += 1;
+        } else {
+            self.timeouts += 1;
+        }
         has_arrived
     }
 
-    /// Records what a worker knows when it hands requests to the log.
+    /// Records the shard positions that `worker` has applied at the time it submits `requests` to the log.
     pub(crate) fn note_views(&mut self, worker: &Worker, requests: &BTreeMap<ShardId, Vec<Request>>) {
         for (shard, requests) in requests.iter().filter(|(shard, _)| !shard.is_directory()) {
             let position = worker.channels()[usize::from(shard.0) - 1].position();
@@ -64,14 +76,16 @@ impl Hints {
         }
     }
 
-    /// Checks that only readers who have just arrived must wait for the timer.
+    /// Checks that `hint` wakes every node that has a recipient of the entry in `payload`.
+    ///
+    /// Recipients who joined too recently for the sender to know of them are exempt.
     pub(super) fn check(
         &self,
         payload: &[u8],
         hint: &Hint,
         reference: &ReferenceReplica,
     ) -> Result<(), Violation> {
-        // After a loss, the sender's positions may be those of another history.
+        // After the log has lost entries, the sender's positions may refer to those lost entries.
         if *hint == Hint::All || reference.has_lost() {
             return Ok(());
         }
@@ -83,7 +97,7 @@ impl Hints {
                 ensure!(
                     hint.wakes(node),
                     Hints,
-                    "{hint:?} lacks node {node}, which reads {:?}",
+                    "{hint:?} does not wake node {node}, which has a recipient of {:?}",
                     proposal.command
                 );
             }
@@ -93,7 +107,7 @@ impl Hints {
 
     fn nodes_to_wake(&self, proposal: &Proposal, reference: &ReferenceReplica) -> Vec<Incarnation> {
         let (directory, seen) = (&reference.directory, proposal.directory_position);
-        let Some(readers) = self.readers(proposal, reference) else {
+        let Some(recipients) = self.readers(proposal, reference) else {
             return directory.nodes().map(|(node, _)| node).filter(|node| node.0 <= seen.0).collect();
         };
         let is_new = |session: SessionId| {
@@ -103,14 +117,14 @@ impl Hints {
                 || unseen.any(|event| matches!(event.kind, EventKind::Attached { session: moved, .. } if moved == session))
         };
         let sessions =
-            readers.into_iter().filter_map(|user| directory.user(user)).flat_map(|user| &user.sessions);
+            recipients.into_iter().filter_map(|user| directory.user(user)).flat_map(|user| &user.sessions);
         sessions
             .filter(|session| !is_new(**session))
             .filter_map(|session| directory.session(*session)?.incarnation)
             .collect()
     }
 
-    /// `None` if the proposal concerns everybody.
+    /// Returns the users who must receive the proposal's event, or `None` if the proposal concerns all nodes.
     fn readers(&self, proposal: &Proposal, reference: &ReferenceReplica) -> Option<Vec<UserId>> {
         let origin = proposal.origin?;
         match &proposal.command {

@@ -1,10 +1,12 @@
-//! Known bugs in the modelled parts, for the mutation tests.
+//! Switches that reintroduce known bugs in the simulated store and its client, for mutation testing.
 
 #[cfg(feature = "mutations")]
 use chat_state::known_bugs::{Mutation, is_active};
 
-/// Appends name no lineage, and are sent before the store's history has been compared with the
-/// node's.
+/// Returns whether the `AppendWithoutLineage` bug is enabled for mutation testing.
+///
+/// With this bug, a node appends to a restarted store without first checking for lost entries, and the store
+/// accepts the append.
 pub(super) fn appends_without_lineage() -> bool {
     #[cfg(feature = "mutations")]
     if is_active(Mutation::AppendWithoutLineage) {
@@ -13,7 +15,10 @@ pub(super) fn appends_without_lineage() -> bool {
     false
 }
 
-/// A restarted store continues with the same lineage.
+/// Returns whether the `LineageReused` bug is enabled for mutation testing.
+///
+/// With this bug, a restarted store keeps its lineage, the number that must change whenever entries may have
+/// been lost.
 pub(super) fn keeps_lineage() -> bool {
     #[cfg(feature = "mutations")]
     if is_active(Mutation::LineageReused) {

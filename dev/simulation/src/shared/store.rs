@@ -1,4 +1,5 @@
-//! Model of the store: one process at a time, connections that break, and a disk that lags behind.
+//! A model of the external store that holds the log. The store can restart, its connections can break, and
+//! its disk lags behind its memory.
 
 mod connections;
 
@@ -27,30 +28,31 @@ use crate::{
     violation::{Checker, Violation},
 };
 
+/// A simulated external store that holds the log for all chat nodes.
 pub(crate) struct Store {
-    /// Data in the memory of the process.
+    /// The data in the store's memory, including unflushed changes.
     in_memory: Data,
-    /// Data on its disk.
+    /// The data that has been flushed to the store's disk.
     on_disk: Data,
-    /// Changes that are not on the disk yet, in order.
+    /// Changes that have not been flushed to disk yet, oldest first.
     unflushed: Vec<Effect>,
-    /// Replies that wait for the disk.
+    /// Replies that are held back until the next flush, each with its connection ID.
     held_replies: Vec<(u64, Reply)>,
-    /// Number of the current process.
-    run: u64,
+    /// ID of the current store process. It increases with each restart.
+    process_id: u64,
     started_ms: u64,
-    /// Time at which the next process accepts connections; `None` while one runs.
+    /// Time at which the restarting store will accept connections again, or `None` while the store is
+    /// running.
     starts_at_ms: Option<u64>,
     connections: BTreeMap<u64, Connection>,
     next_connection: u64,
-    /// Nodes that cannot reach the store: since when, and until when.
-    cuts: BTreeMap<usize, (u64, u64)>,
+    /// The latest network partition between each chat node and the store, keyed by node index.
+    cuts: BTreeMap<usize, Partition>,
     pub(super) slow_until_ms: u64,
     pub(super) full: bool,
-    /// Difference between its clock and that of the nodes.
+    /// Offset of the store's wall clock from the chat nodes' wall clock.
     clock_ms: i64,
-    /// The store replies before the data are on its disk, and may lose its last commands when it
-    /// restarts.
+    /// Whether the store replies before flushing to disk, so that a restart may lose acknowledged writes.
     lossy: bool,
     losses: u64,
     has_lost_snapshot: bool,
@@ -58,10 +60,28 @@ pub(crate) struct Store {
     pub(crate) hints: Hints,
 }
 
-/// Extent and last entry of each shard, the snapshots, and the lineage of each shard.
-pub(super) type Opened = (Vec<Extent>, Vec<Option<Arc<StoredEntry>>>, Snapshots, Vec<u32>);
+/// A period during which a chat node cannot reach the store.
+struct Partition {
+    since_ms: u64,
+    until_ms: u64,
+}
 
-/// A command to the store.
+/// Identifies a connection and the store process that accepted it.
+#[derive(Clone, Copy)]
+pub(super) struct ConnectionHandle {
+    pub(super) id: u64,
+    pub(super) process_id: u64,
+}
+
+/// The data that a chat node reads from the store at startup. Each vector is indexed by shard ID.
+pub(super) struct StartupData {
+    pub(super) extents: Vec<Extent>,
+    pub(super) last_entries: Vec<Option<Arc<StoredEntry>>>,
+    pub(super) snapshots: Snapshots,
+    pub(super) lineages: Vec<u32>,
+}
+
+/// A request that a chat node sends to the store.
 pub(super) enum Request {
     Append { shard: ShardId, lineage: u32, payload: Arc<[u8]>, hint: Hint },
     Save { lineage: u32, new: Box<NewSnapshot> },
@@ -80,15 +100,16 @@ pub(super) enum Reply {
     Left,
     OtherLineage,
     Full,
-    /// The snapshot keeps a chunk that the store does not have.
+    /// The snapshot of this shard references a chunk that the store does not have.
     UnknownChunk(ShardId),
-    /// The store does not accept the snapshot, for this reason.
+    /// The store rejected the snapshot for the given reason.
     SnapshotRefused(&'static str),
 }
 
+/// A step of the store that the simulation can schedule.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StoreWork {
-    /// Executes the next command of a connection.
+    /// Executes the next request on the connection with this ID.
     Execute(u64),
     Flush,
     Start,
@@ -96,13 +117,13 @@ pub(crate) enum StoreWork {
 
 impl Store {
     pub(crate) fn new(shards: u16, lossy: bool) -> Self {
-        let run = 1;
+        let process_id = 1;
         Self {
-            in_memory: Data::new(shards, run),
-            on_disk: Data::new(shards, run),
+            in_memory: Data::new(shards, process_id),
+            on_disk: Data::new(shards, process_id),
             unflushed: Vec::new(),
             held_replies: Vec::new(),
-            run,
+            process_id,
             started_ms: 0,
             starts_at_ms: None,
             connections: BTreeMap::new(),
@@ -119,7 +140,8 @@ impl Store {
         }
     }
 
-    /// The chunks, with the snapshots that the store may show now.
+    /// Returns the store's chunk storage, after updating it with the snapshots that are currently visible to
+    /// nodes.
     pub(crate) fn chunks(&self) -> Arc<StoredChunks> {
         let data = if self.lossy { &self.in_memory } else { &self.on_disk };
         let saved = data.shards().filter_map(|shard| Some((shard, data.head(shard).saved.clone()?)));
@@ -127,7 +149,7 @@ impl Store {
         Arc::clone(&self.chunks)
     }
 
-    /// Its entries, snapshots and chunks, each with the name of its shard.
+    /// Returns the raw bytes of all entries, snapshots and chunks in the store, each labeled with its shard.
     pub(crate) fn contents(&self) -> Vec<(String, Vec<u8>)> {
         let of = |shard| {
             self.in_memory.head(shard).contents().map(move |bytes| (format!("shard {shard}"), bytes.to_vec()))
@@ -135,12 +157,13 @@ impl Store {
         self.in_memory.shards().flat_map(of).collect()
     }
 
-    /// Whether the store has ever lost entries.
+    /// Returns whether a restart has ever lost acknowledged entries.
     pub(crate) fn has_lost(&self) -> bool {
         self.losses > 0
     }
 
-    /// A restart may also lose nothing but the newest snapshot, with the segment that it added.
+    /// Returns whether a restart has ever lost entries or a snapshot. Losing a snapshot also loses the
+    /// message history that it added.
     pub(crate) fn has_lost_history(&self) -> bool {
         self.has_lost() || self.has_lost_snapshot
     }
@@ -153,6 +176,7 @@ impl Store {
         self.is_up() && self.connections.values().all(|connection| !connection.orphaned)
     }
 
+    /// Adds the steps that the store can currently take to `out`, each with its scheduling weight.
     pub(crate) fn possible(&self, now_ms: u64, out: &mut Vec<(u64, StoreWork)>) {
         if let Some(at) = self.starts_at_ms {
             if at <= now_ms {
@@ -167,14 +191,15 @@ impl Store {
             return;
         }
         for (id, connection) in &self.connections {
-            if !connection.up.is_empty() && (connection.orphaned || !self.is_cut(connection.slot, now_ms)) {
+            let is_deliverable = connection.orphaned || !self.is_cut(connection.slot, now_ms);
+            if !connection.up.is_empty() && is_deliverable {
                 out.push((if connection.orphaned { 3 } else { 30 }, StoreWork::Execute(*id)));
             }
         }
     }
 
     pub(crate) fn next_due_ms(&self) -> impl Iterator<Item = u64> + '_ {
-        let cuts = self.cuts.values().map(|(_, until)| *until);
+        let cuts = self.cuts.values().map(|partition| partition.until_ms);
         cuts.chain(self.starts_at_ms).chain([self.slow_until_ms])
     }
 
@@ -188,7 +213,7 @@ impl Store {
             StoreWork::Start => {
                 self.starts_at_ms = None;
                 self.started_ms = env.now_ms();
-                env.note(format_args!("the store is up: process {}", self.run));
+                env.note(format_args!("the store is up: process {}", self.process_id));
                 Ok(())
             }
             StoreWork::Flush => self.flush(env, reference),
@@ -242,10 +267,10 @@ impl Store {
                 }
                 match save(self.in_memory.head(new.meta.shard), *lineage, new, &self.chunks) {
                     Ok(saved) => {
-                        let answer = Snapshot { state: Vec::new(), ..saved.snapshot.clone() };
+                        let without_state = Snapshot { state: Vec::new(), ..saved.snapshot.clone() };
                         let (shard, saved) = (new.meta.shard, Arc::new(saved));
                         self.change(Effect::Save { shard, saved }, env, reference)?;
-                        Ok(Reply::Saved(answer))
+                        Ok(Reply::Saved(without_state))
                     }
                     Err(reply) => Ok(reply),
                 }
@@ -288,8 +313,9 @@ impl Store {
         Ok(())
     }
 
-    /// Writes all changes to the disk. Unless the store is lossy, entries are committed only now.
-    /// Sends the replies that waited.
+    /// Writes all pending changes to disk, and sends the replies that were waiting for the flush.
+    ///
+    /// Unless the store is lossy, this is the point at which entries are committed.
     fn flush(&mut self, env: &mut Env, reference: &mut ReferenceReplica) -> Result<(), Violation> {
         for effect in self.unflushed.drain(..) {
             self.on_disk.apply(&effect);
@@ -309,7 +335,8 @@ impl Store {
         }
     }
 
-    /// Data that the store may return. Unless it is lossy, they are on its disk.
+    /// Returns the data that nodes may read. Unless the store is lossy, it flushes first so that only durable
+    /// data is visible.
     fn visible_data(&mut self, env: &mut Env, reference: &mut ReferenceReplica) -> Result<&Data, Violation> {
         if !self.lossy {
             self.flush(env, reference)?;
@@ -317,41 +344,35 @@ impl Store {
         Ok(&self.in_memory)
     }
 
-    /// Everything that a node needs to start.
+    /// Returns the data that a chat node needs to start.
     pub(super) fn open(
         &mut self,
         env: &mut Env,
         reference: &mut ReferenceReplica,
-    ) -> Result<Opened, Violation> {
+    ) -> Result<StartupData, Violation> {
         let data = self.visible_data(env, reference)?;
         let mut snapshots = Snapshots::default();
         for shard in data.shards() {
             if let Some(saved) = &data.head(shard).saved {
-                snapshots.of.insert(
-                    shard,
-                    (
-                        saved.snapshot.clone(),
-                        saved.chunks[..chat_log::snapshot::chunks_for_start(&saved.snapshot.chunks).len()]
-                            .to_vec(),
-                    ),
-                );
+                let needed = chat_log::snapshot::chunks_for_start(&saved.snapshot.chunks).len();
+                snapshots.of.insert(shard, (saved.snapshot.clone(), saved.chunks[..needed].to_vec()));
             }
         }
         let lineages = data.shards().map(|shard| data.head(shard).lineage).collect();
-        let ends =
+        let last_entries =
             data.shards().map(|shard| data.head(shard).entry(data.head(shard).last).cloned()).collect();
-        Ok((data.extents(), ends, snapshots, lineages))
+        Ok(StartupData { extents: data.extents(), last_entries, snapshots, lineages })
     }
 
     pub(super) fn entries_after(
         &mut self,
         shard: ShardId,
         after: Index,
-        most: usize,
+        limit: usize,
         env: &mut Env,
         reference: &mut ReferenceReplica,
     ) -> Result<Vec<StoredEntry>, Violation> {
-        Ok(self.visible_data(env, reference)?.head(shard).after(after, most))
+        Ok(self.visible_data(env, reference)?.head(shard).after(after, limit))
     }
 
     pub(super) fn entry_at(
@@ -364,8 +385,10 @@ impl Store {
         Ok(self.visible_data(env, reference)?.head(shard).entry(index).cloned())
     }
 
-    /// Opens a new lineage of a shard unless this process has opened one. Returns the current one,
-    /// or `None` if the store is full.
+    /// Returns the shard's lineage, a number that changes whenever entries may have been lost.
+    ///
+    /// The first call after a restart starts a new lineage. Returns `None` if that fails because the store is
+    /// full.
     pub(super) fn begin_lineage(
         &mut self,
         shard: ShardId,
@@ -373,7 +396,7 @@ impl Store {
         reference: &mut ReferenceReplica,
     ) -> Result<Option<u32>, Violation> {
         let head = self.in_memory.head(shard);
-        if head.run == self.run || mutated::keeps_lineage() {
+        if head.process_id == self.process_id || mutated::keeps_lineage() {
             let lineage = head.lineage;
             self.visible_data(env, reference)?;
             return Ok(Some(lineage));
@@ -385,37 +408,38 @@ impl Store {
         let lineage = u32::try_from(seconds).unwrap_or(0).max(head.lineage + 1);
         let entry =
             self.entry(shard, Entry::encode_proposals(&[Proposal::begins_lineage(Lineage(lineage))]), env);
-        self.change(Effect::Lineage { entry, run: self.run, lineage }, env, reference)?;
+        self.change(Effect::Lineage { entry, process_id: self.process_id, lineage }, env, reference)?;
         self.visible_data(env, reference)?;
         Ok(Some(lineage))
     }
 
-    /// The last entry of a shard.
+    /// Returns the index of the shard's last entry.
     pub(super) fn last(&self, shard: ShardId) -> Index {
         self.in_memory.head(shard).last
     }
 
-    /// Whether the entry that follows `after` is no longer kept.
+    /// Returns whether the entry that follows `after` has been removed by log compaction.
     pub(super) fn has_removed_behind(&self, shard: ShardId, after: Index) -> bool {
         after.0 + 1 < self.in_memory.head(shard).first().0
     }
 
-    pub(super) fn run(&self) -> u64 {
-        self.run
+    pub(super) fn process_id(&self) -> u64 {
+        self.process_id
     }
 
     pub(crate) fn is_cut(&self, slot: usize, now_ms: u64) -> bool {
-        self.cuts.get(&slot).is_some_and(|(_, until)| *until > now_ms)
+        self.cuts.get(&slot).is_some_and(|partition| partition.until_ms > now_ms)
     }
 
-    /// Time for which the node has been unable to reach the store.
+    /// Returns how long the node on host `slot` has been partitioned from the store, or 0 if it is not
+    /// partitioned.
     pub(super) fn cut_for_ms(&self, slot: usize, now_ms: u64) -> u64 {
-        let cut = self.cuts.get(&slot).filter(|(_, until)| *until > now_ms);
-        cut.map_or(0, |(since, _)| now_ms - since)
+        let active = self.cuts.get(&slot).filter(|partition| partition.until_ms > now_ms);
+        active.map_or(0, |partition| now_ms - partition.since_ms)
     }
 
     pub(crate) fn partition_from_store(&mut self, slot: usize, now_ms: u64, until_ms: u64) {
-        self.cuts.insert(slot, (now_ms, until_ms));
+        self.cuts.insert(slot, Partition { since_ms: now_ms, until_ms });
     }
 
     pub(crate) fn slow_down(&mut self, until_ms: u64) {
@@ -434,15 +458,18 @@ impl Store {
         self.clock_ms = ms;
     }
 
-    /// Ends all faults.
+    /// Removes all network partitions, and makes the store neither slow nor full.
     pub(crate) fn heal(&mut self) {
         self.cuts.clear();
         self.slow_until_ms = 0;
         self.full = false;
     }
 
-    /// Ends the process and starts another one, with the data on the disk and perhaps more. Returns
-    /// the number of remaining entries if some are lost of which a node may know.
+    /// Crashes the store and schedules its restart. The flushed data and a random prefix of the unflushed
+    /// changes survive.
+    ///
+    /// Returns the number of surviving entries if entries were lost that a node may have seen, and `None`
+    /// otherwise.
     pub(crate) fn restart(
         &mut self,
         starts_at_ms: u64,
@@ -469,8 +496,9 @@ impl Store {
             connection.down.truncate(read);
         }
         self.connections.retain(|_, connection| !connection.orphaned);
-        self.run += 1;
-        // Lineages are named by the second, and no two processes may open the same one.
+        self.process_id += 1;
+        // A lineage is derived from the time in seconds, so two store processes must not start within the
+        // same second.
         self.starts_at_ms = Some(starts_at_ms.max(self.started_ms + 1_000));
         let gone = before - self.in_memory.appended;
         env.note(format_args!("the store ends and loses {lost} commands and {gone} entries"));
@@ -482,7 +510,8 @@ impl Store {
     }
 }
 
-/// Commits an entry, if the change appended one.
+/// Applies the entry that `effect` appended to the reference replica. Does nothing if `effect` appended no
+/// entry.
 fn note(effect: &Effect, env: &mut Env, reference: &mut ReferenceReplica) -> Result<(), Violation> {
     let (Effect::Append(stored) | Effect::Lineage { entry: stored, .. }) = effect else { return Ok(()) };
     let StoredEntry { shard, index, time_ms, payload } = &**stored;
@@ -495,8 +524,10 @@ fn note(effect: &Effect, env: &mut Env, reference: &mut ReferenceReplica) -> Res
     reference.apply(*shard, &Arc::new(entry))
 }
 
-/// Accepts a snapshot as the store's script does: only if it is newer, of this lineage, and has all
-/// its chunks.
+/// Validates a new snapshot as the real store's script does, and collects its chunks.
+///
+/// The snapshot must belong to the log's current lineage, be newer than the stored snapshot, and not be ahead
+/// of the log. All its chunks must exist.
 fn save(head: &Head, lineage: u32, new: &NewSnapshot, stored: &StoredChunks) -> Result<Saved, Reply> {
     if head.lineage != lineage {
         return Err(Reply::SnapshotRefused("of another lineage"));

@@ -1,4 +1,5 @@
-//! A node's side of the shared log: the real event loop on simulated time, and its connections to the store.
+//! Connects a simulated chat node to the store. It runs the log's real event loop on simulated time, and
+//! models the node's connections.
 
 mod reader;
 
@@ -23,7 +24,7 @@ use self::reader::HintWait;
 use super::{
     client::{Answer, Calls, Client, Command},
     mutated,
-    store::{Reply, Request, Store},
+    store::{ConnectionHandle, Reply, Request, StartupData, Store},
 };
 use crate::{
     env::Env,
@@ -35,90 +36,103 @@ use crate::{
     violation::{Checker, Violation},
 };
 
-/// A command that takes longer is abandoned.
+/// Time after which a node stops waiting for the store's reply to a command.
 const ANSWER_WITHIN_MS: u64 = 3_000;
-/// The reader waits this long for new entries before it notices that it is cut off.
+/// Time after which a pending read fails if the node is partitioned from the store.
 const READ_WITHIN_MS: u64 = 4_000;
-/// Most entries of a shard that one read returns.
+/// Maximum number of entries that one read returns per shard.
 const MAX_READ: usize = 16;
 
+/// The log of one simulated chat node in a room that uses an external store.
 pub(crate) struct StoreNodeLog {
     slot: usize,
     runtime: Runtime,
-    /// Time up to which the process has run.
+    /// Simulated time up to which the event loop has run.
     elapsed_ms: u64,
     log: Arc<SharedLogHandle<Client>>,
     event_loop: JoinHandle<()>,
-    /// Reason for which the event loop has failed.
+    /// The error message of the event loop, set if it fails fatally.
     fatal: Arc<OnceLock<String>>,
     pub(crate) handle: LogHandle,
     client: Client,
-    /// The connection for everything but reading, and the store's process that it leads to.
-    writer: Option<(u64, u64)>,
-    /// The process whose history has been compared with the node's.
+    /// The connection used for all commands except the log reader's requests, or `None` if it is not open.
+    writer: Option<ConnectionHandle>,
+    /// ID of the store process that the node has verified to still have all entries that the node read.
     verified: Option<u64>,
     lineages: Vec<u32>,
-    /// Raised when the reader has to compare the histories again.
+    /// Counter that is incremented to make the reader check the store for lost entries again.
     epoch: u64,
-    /// Commands without a reply, by connection.
+    /// Sent commands that have not received a reply yet, keyed by connection ID.
     calls: BTreeMap<u64, VecDeque<Call>>,
     reader: ReaderState,
     hint_wait: Option<HintWait>,
-    /// The last read has left entries behind, so the next one waits for no hint.
+    /// Whether the last read left unread entries in the store, so that the next read need not wait for a
+    /// notification.
     has_more: bool,
-    /// The reader receives no entries until then, and no error.
+    /// Time until which the reader is stalled by an injected fault. A stalled reader receives no entries and
+    /// no error.
     pub(crate) reader_stuck_until_ms: u64,
-    /// The last entry of each shard that was read, and its contents once they are known.
-    after: Vec<(Index, Option<Arc<StoredEntry>>)>,
-    /// The store has removed entries that this node asked for.
+    /// The last entry that the node has read, indexed by shard ID.
+    after: Vec<ReadCursor>,
+    /// Whether the store has compacted away entries that this node asked for.
     has_missed_entries: bool,
-    /// Shards whose last snapshot named chunks that the store does not have.
+    /// Shards whose latest snapshot was rejected because it referenced chunks that the store does not have.
     unknown_chunks: BTreeSet<ShardId>,
 }
 
+/// The last entry that a node has read from a shard.
+struct ReadCursor {
+    index: Index,
+    /// The contents of the entry, or `None` if they are not known yet.
+    entry: Option<Arc<StoredEntry>>,
+}
+
+/// A command that was sent to the store and has not received a reply yet.
 struct Call {
-    /// `None` once the command has been abandoned.
-    answer: Option<Answer<Reply>>,
+    /// The channel for the store's reply, or `None` once the command has timed out.
+    reply_to: Option<Answer<Reply>>,
     sent_ms: u64,
     is_save: bool,
 }
 
 impl Call {
     fn is_late(&self, now_ms: u64) -> bool {
-        self.answer.is_some() && self.sent_ms + ANSWER_WITHIN_MS <= now_ms
+        self.reply_to.is_some() && self.sent_ms + ANSWER_WITHIN_MS <= now_ms
     }
 }
 
-/// State of the reader's connection.
+/// The state of the connection on which a node reads new entries from the store.
 enum ReaderState {
     None,
-    /// The histories must be compared, and then lineages be opened from this shard on.
+    /// The reader has just connected. It first checks the store for lost entries, and then fetches each
+    /// shard's lineage (the ID of its log history).
     New {
-        run: u64,
+        process_id: u64,
         epoch: u64,
         compared: bool,
         next: u16,
     },
     Ready {
-        run: u64,
+        process_id: u64,
         epoch: u64,
     },
 }
 
+/// A step of a node's communication with the store that the simulation can schedule.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SharedWork {
-    /// Sends the commands that the log has issued.
+    /// Sends the log's queued commands to the store.
     Send,
-    /// Receives a reply from a connection, or notices its end.
+    /// Receives the next reply on the connection with this ID, or detects that the connection has closed.
     Answer(u64),
-    /// Abandons commands that took too long.
+    /// Fails the commands that have timed out on the connection with this ID.
     Timeout(u64),
     Read,
     Fetch(usize),
 }
 
 impl StoreNodeLog {
-    /// Starts from what the store holds. The store must be reachable.
+    /// Opens a node's log from the current contents of the store. The store must be reachable.
     pub(crate) fn open(
         slot: usize,
         plan: &Plan,
@@ -126,14 +140,18 @@ impl StoreNodeLog {
         store: &mut Store,
         reference: &mut ReferenceReplica,
     ) -> Result<(Self, RecoveryPoint), Stop> {
-        let (extents, ends, snapshots, lineages) = store.open(env, reference)?;
+        let StartupData { extents, last_entries, snapshots, lineages } = store.open(env, reference)?;
         let latest = RecoveryPoint::from_store(snapshots, plan.shards, Lineage::default());
         let history =
             crate::history::NodeHistory::open(store.chunks(), &latest, Arc::new(chat_history::NoReplicas));
         let history = history.map_err(|error| Violation::new(Checker::Recovery, error.to_string()))?;
         let now = env.now_ms();
         env.note(format_args!("node {slot} starts at {extents:?}"));
-        let after = extents.iter().map(|extent| extent.last).zip(ends).collect();
+        let after = extents
+            .iter()
+            .zip(last_entries)
+            .map(|(extent, entry)| ReadCursor { index: extent.last, entry })
+            .collect();
         let runtime = runtime::paused(&mut env.rng);
         let inside = runtime.enter();
         let client = Client::new();
@@ -185,7 +203,8 @@ impl StoreNodeLog {
         })
     }
 
-    /// Lets the event loop do everything that is due. Returns whether it has stopped in good order.
+    /// Runs the log's event loop up to the current simulated time. Returns whether the loop has shut down
+    /// cleanly.
     pub(crate) fn run(&mut self, env: &mut Env, store: &Store) -> Result<bool, Stop> {
         let passed = Duration::from_millis(env.now_ms() - self.elapsed_ms);
         self.elapsed_ms = env.now_ms();
@@ -198,24 +217,27 @@ impl StoreNodeLog {
         self.follow_hint_wait(env.now_ms(), store)?;
         match self.fatal.get().cloned() {
             None => Ok(self.event_loop.is_finished()),
-            // Ending is right only if the store lacks something that the node has or needs.
+            // A node may exit only if the store is missing entries that the node has read or needs.
             Some(reason) if self.has_missed_entries || store.has_lost() => Err(Stop::Ended(reason)),
             Some(reason) => {
-                let what = format!("node {} ends although the store lacks nothing: {reason}", self.slot);
+                let what = format!(
+                    "node {} exited although the store is not missing any entries: {reason}",
+                    self.slot
+                );
                 Err(Stop::Broken(Violation::new(Checker::Recovery, what)))
             }
         }
     }
 
     fn read_to(&self) -> impl Iterator<Item = (ShardId, Index)> {
-        (0..).map(ShardId).zip(self.after.iter().map(|(index, _)| *index))
+        (0..).map(ShardId).zip(self.after.iter().map(|cursor| cursor.index))
     }
 
     fn is_behind(&self, store: &Store) -> bool {
         self.read_to().any(|(shard, read)| read != store.last(shard))
     }
 
-    /// Whether the node has read everything and waits for nothing.
+    /// Returns whether the node has read all entries in the store and has no outstanding work.
     pub(crate) fn is_quiet(&self, store: &Store) -> bool {
         let waits = |calls: &Calls| calls.read.is_some() && calls.ranges.is_empty();
         matches!(self.reader, ReaderState::Ready { .. })
@@ -228,9 +250,10 @@ impl StoreNodeLog {
         self.read_to().any(|(shard, read)| read > reference.last(shard))
     }
 
+    /// Adds the steps that this node's log can currently take to `out`, each with its scheduling weight.
     pub(crate) fn possible(&self, now_ms: u64, store: &Store, out: &mut Vec<(u64, SharedWork)>) {
-        let asked = self.client.calls();
-        if !asked.commands.is_empty() {
+        let pending = self.client.calls();
+        if !pending.commands.is_empty() {
             out.push((30, SharedWork::Send));
         }
         let cut = store.is_cut(self.slot, now_ms);
@@ -242,19 +265,19 @@ impl StoreNodeLog {
                 out.push((20, SharedWork::Timeout(*connection)));
             }
         }
-        let reads = match &self.reader {
+        let can_read = match &self.reader {
             ReaderState::None => true,
             _ if cut => store.cut_for_ms(self.slot, now_ms) > READ_WITHIN_MS,
             ReaderState::New { .. } => true,
-            ReaderState::Ready { run, epoch } => {
+            ReaderState::Ready { process_id, epoch } => {
                 let is_woken = self.reader_stuck_until_ms <= now_ms && self.is_woken(now_ms, store);
-                *run != store.run() || *epoch != self.epoch || is_woken
+                *process_id != store.process_id() || *epoch != self.epoch || is_woken
             }
         };
-        if reads && asked.read.is_some() {
+        if can_read && pending.read.is_some() {
             out.push((20, SharedWork::Read));
         }
-        out.extend((0..asked.ranges.len()).map(|at| (20, SharedWork::Fetch(at))));
+        out.extend((0..pending.ranges.len()).map(|at| (20, SharedWork::Fetch(at))));
     }
 
     pub(crate) fn work(
@@ -266,7 +289,7 @@ impl StoreNodeLog {
     ) -> Result<(), Violation> {
         match work {
             SharedWork::Send => self.send(env, store),
-            SharedWork::Answer(connection) => self.answer(connection, env, store)?,
+            SharedWork::Answer(connection) => self.receive_reply(connection, env, store)?,
             SharedWork::Timeout(connection) => self.time_out(connection, env, store),
             SharedWork::Read => self.read(env, store, reference)?,
             SharedWork::Fetch(at) => self.fetch(at, env, store, reference)?,
@@ -274,19 +297,20 @@ impl StoreNodeLog {
         Ok(())
     }
 
-    /// The connection for commands. Connects if there is none.
-    fn writer(&mut self, store: &mut Store, now_ms: u64) -> Result<(u64, u64), StoreError> {
+    /// Returns the connection for sending commands, and opens it if necessary.
+    fn writer(&mut self, store: &mut Store, now_ms: u64) -> Result<ConnectionHandle, StoreError> {
         if self.writer.is_none() {
             self.writer = store.connect(self.slot, now_ms);
         }
         self.writer.ok_or_else(unreachable)
     }
 
-    /// The connection for commands, if it leads to the process whose history has been compared with
-    /// the node's.
+    /// Returns the ID of the connection for sending commands.
+    ///
+    /// Fails if the node has not yet checked the connected store process for lost entries.
     fn verified_writer(&mut self, env: &mut Env, store: &mut Store) -> Result<u64, StoreError> {
-        let (connection, run) = self.writer(store, env.now_ms())?;
-        if self.verified == Some(run) || mutated::appends_without_lineage() {
+        let ConnectionHandle { id: connection, process_id } = self.writer(store, env.now_ms())?;
+        if self.verified == Some(process_id) || mutated::appends_without_lineage() {
             return Ok(connection);
         }
         if self.verified.is_some() {
@@ -297,20 +321,20 @@ impl StoreNodeLog {
 
     fn send(&mut self, env: &mut Env, store: &mut Store) {
         let commands = std::mem::take(&mut self.client.calls().commands);
-        for (command, answer) in commands {
+        for (command, reply_to) in commands {
             let is_save = matches!(command, Command::Save(_));
             let connection = if is_save {
-                self.writer(store, env.now_ms()).map(|(connection, _)| connection)
+                self.writer(store, env.now_ms()).map(|writer| writer.id)
             } else {
                 self.verified_writer(env, store)
             };
             match connection {
                 Ok(connection) => {
                     store.send(connection, self.request(command));
-                    let call = Call { answer: Some(answer), sent_ms: env.now_ms(), is_save };
+                    let call = Call { reply_to: Some(reply_to), sent_ms: env.now_ms(), is_save };
                     self.calls.entry(connection).or_default().push_back(call);
                 }
-                Err(error) => self.reply(answer, Err(error), env),
+                Err(error) => self.reply(reply_to, Err(error), env),
             }
         }
     }
@@ -329,29 +353,29 @@ impl StoreNodeLog {
         }
     }
 
-    fn reply<T>(&self, answer: Answer<T>, result: Result<T, StoreError>, env: &mut Env) {
+    fn reply<T>(&self, reply_to: Answer<T>, result: Result<T, StoreError>, env: &mut Env) {
         if let Err(error) = &result {
             env.note(format_args!("a call of node {} fails: {error}", self.slot));
         }
-        // A log that stops no longer waits for answers.
-        let _ = answer.send(result);
+        // The receiver may be gone, because a log that is shutting down no longer waits for replies.
+        let _ = reply_to.send(result);
     }
 
-    fn answer(&mut self, connection: u64, env: &mut Env, store: &mut Store) -> Result<(), Violation> {
+    fn receive_reply(&mut self, connection: u64, env: &mut Env, store: &mut Store) -> Result<(), Violation> {
         match store.receive(connection) {
             Some(reply) => {
                 let call = self.calls.get_mut(&connection).and_then(VecDeque::pop_front);
-                if let Some(answer) = call.and_then(|call| call.answer) {
+                if let Some(reply_to) = call.and_then(|call| call.reply_to) {
                     self.note_reply(&reply, env, store)?;
-                    self.reply(answer, Ok(reply), env);
+                    self.reply(reply_to, Ok(reply), env);
                 }
             }
             None => {
                 self.drop_writer(env, store);
                 let calls = self.calls.remove(&connection).into_iter().flatten();
-                calls
-                    .filter_map(|call| call.answer)
-                    .for_each(|answer| self.reply(answer, Err(broken_off()), env));
+                for reply_to in calls.filter_map(|call| call.reply_to) {
+                    self.reply(reply_to, Err(broken_off()), env);
+                }
             }
         }
         self.close_if_unused(connection, env, store);
@@ -366,7 +390,8 @@ impl StoreNodeLog {
                 self.epoch += 1;
             }
             Reply::Saved(saved) => drop(self.unknown_chunks.remove(&saved.meta.shard)),
-            // The snapshot after such a refusal must have the whole history.
+            // After one such rejection, the next snapshot must include the entire history. A second rejection
+            // is a violation.
             Reply::UnknownChunk(shard) if !self.unknown_chunks.insert(*shard) => {
                 let what = format!("node {} cannot save a snapshot of shard {shard}", self.slot);
                 return Err(Violation::new(Checker::Liveness, what));
@@ -379,21 +404,21 @@ impl StoreNodeLog {
     fn time_out(&mut self, connection: u64, env: &mut Env, store: &mut Store) {
         let now = env.now_ms();
         let calls = self.calls.get_mut(&connection).into_iter().flatten().filter(|call| call.is_late(now));
-        let late: Vec<_> = calls.filter_map(|call| Some((call.answer.take()?, call.is_save))).collect();
+        let late: Vec<_> = calls.filter_map(|call| Some((call.reply_to.take()?, call.is_save))).collect();
         if late.iter().any(|(_, is_save)| !is_save) {
             self.drop_writer(env, store);
         }
-        for (answer, _) in late {
-            self.reply(answer, Err(StoreError::Unavailable("the command took too long".to_owned())), env);
+        for (reply_to, _) in late {
+            self.reply(reply_to, Err(StoreError::Unavailable("the command took too long".to_owned())), env);
         }
         self.close_if_unused(connection, env, store);
     }
 
-    /// Closes a connection that is no longer used and on which no reply is expected.
+    /// Closes `connection` unless it is the current command connection or a reply on it is still expected.
     fn close_if_unused(&mut self, connection: u64, env: &mut Env, store: &mut Store) {
         let waits =
-            self.calls.get(&connection).is_some_and(|calls| calls.iter().any(|call| call.answer.is_some()));
-        let in_use = self.writer.is_some_and(|(writer, _)| writer == connection);
+            self.calls.get(&connection).is_some_and(|calls| calls.iter().any(|call| call.reply_to.is_some()));
+        let in_use = self.writer.is_some_and(|writer| writer.id == connection);
         if !waits && !in_use {
             self.calls.remove(&connection);
             store.leave(connection, &mut env.rng);
@@ -401,8 +426,8 @@ impl StoreNodeLog {
     }
 
     fn drop_writer(&mut self, env: &mut Env, store: &mut Store) {
-        if let Some((connection, _)) = self.writer.take() {
-            self.close_if_unused(connection, env, store);
+        if let Some(writer) = self.writer.take() {
+            self.close_if_unused(writer.id, env, store);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A room that loses a node serves everybody again within seconds.
+//! Checks that all clients reconnect within seconds after a room loses a node, without a reconnect storm.
 
 #[test]
 fn a_crowd_returns_without_a_storm() {
@@ -9,6 +9,6 @@ fn a_crowd_returns_without_a_storm() {
 #[test]
 fn every_cause_of_a_storm_is_found() {
     for (name, mutation) in chat_simulation::mutations::STORMS {
-        assert!(chat_simulation::mutations::storm_with(mutation).is_err(), "{name}, and nobody notices");
+        assert!(chat_simulation::mutations::storm_with(mutation).is_err(), "this bug was not caught: {name}");
     }
 }

@@ -1,4 +1,4 @@
-//! Runs the simulation.
+//! Integration tests that run the simulation.
 
 mod crowd;
 mod mutations;

@@ -3,7 +3,7 @@
 
 use chat_simulation::mutations::{ALL, SEEDS};
 
-/// Environment variable with a part of a bug's name, to look for that one alone.
+/// Environment variable that limits the test to the known bugs whose names contain its value.
 const ONLY: &str = "SIMULATION_BUG";
 
 #[test]

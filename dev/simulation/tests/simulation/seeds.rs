@@ -1,5 +1,5 @@
-//! Runs seeds, none of which may violate an invariant, and checks that a seed always gives the same
-//! run.
+//! Runs the simulation with many seeds. No run may violate an invariant, and each seed must always produce
+//! the same run.
 
 use std::{
     collections::BTreeSet,
@@ -9,24 +9,28 @@ use std::{
 
 use chat_simulation::{Counts, Report, run};
 
-/// Environment variable with the number of seeds to run.
-const SEEDS: &str = "SIMULATION_SEEDS";
+/// Environment variable that sets the number of seeds to run.
+const SEED_COUNT_VAR: &str = "SIMULATION_SEEDS";
 
-/// Seeds that every run has. In 213, snapshots replace the last entry that a node had read before it was cut off.
-/// In 1137, a late NICK of a client's former connection ends its present one.
-/// In 294, a member with an old copy of its disk meets the leader that it had replaced.
-/// In 191, a store loses a snapshot but no entry.
-/// In 1446, a compressed block has an erased text as the beginning of another one.
-const RARE: [u64; 5] = [191, 213, 294, 1137, 1446];
+/// Seeds that are always tested because they trigger rare situations:
+///
+/// - 191: The store loses a snapshot but no entries.
+/// - 213: The last entry that a node read is compacted while the node is partitioned.
+/// - 294: A member restarts from an old copy of its disk and contacts the leader that it had replaced.
+/// - 1137: A delayed `NICK` from a client's previous connection closes its current connection.
+/// - 1446: In a compressed block, an erased text appears as the prefix of another text.
+const REGRESSION_SEEDS: [u64; 5] = [191, 213, 294, 1137, 1446];
 
 fn seeds() -> u64 {
-    match std::env::var(SEEDS) {
-        Ok(count) => count.parse().unwrap_or_else(|_| panic!("{SEEDS}={count} is not a whole number")),
+    match std::env::var(SEED_COUNT_VAR) {
+        Ok(count) => {
+            count.parse().unwrap_or_else(|_| panic!("{SEED_COUNT_VAR}={count} is not a whole number"))
+        }
         Err(_) => 50,
     }
 }
 
-/// Runs the seeds on one thread for each core, and returns their reports in the order of the seeds.
+/// Runs the seeds in parallel with one thread per CPU core. Returns the reports sorted by seed.
 fn run_on_all_cores(seeds: &[u64]) -> Vec<Report> {
     let next_index = AtomicUsize::new(0);
     let run_remaining_seeds = || {
@@ -49,7 +53,7 @@ fn run_on_all_cores(seeds: &[u64]) -> Vec<Report> {
 fn no_seed_violates_an_invariant() {
     let mut all = Counts::default();
     let mut violations = Vec::new();
-    let seeds: BTreeSet<u64> = (0..seeds()).chain(RARE).collect();
+    let seeds: BTreeSet<u64> = (0..seeds()).chain(REGRESSION_SEEDS).collect();
     for report in run_on_all_cores(&Vec::from_iter(seeds)) {
         let seed = report.seed;
         violations.extend(report.violation.map(|violation| format!("seed {seed}: {violation}\n")));
@@ -79,7 +83,7 @@ fn no_seed_violates_an_invariant() {
     ];
     assert!(
         counts.iter().all(|count| *count > 0),
-        "the runs prove nothing, because some of these never happened: {all:?}"
+        "the seeds do not cover all expected events, because some of these counts are 0: {all:?}"
     );
 }
 

@@ -1,32 +1,34 @@
-//! Connections to the store. Commands and replies keep their order, and a connection may break at
-//! any time.
+//! Simulated connections to the store. Requests and replies are delivered in order, and a connection may
+//! break at any time.
 
 use std::collections::VecDeque;
 
-use super::{Reply, Request, Store};
+use super::{ConnectionHandle, Reply, Request, Store};
 use crate::rng::Rng;
 
 pub(super) struct Connection {
     pub(super) slot: usize,
     pub(super) up: VecDeque<Request>,
     pub(super) down: VecDeque<Reply>,
-    /// The store's process that accepted the connection still runs.
+    /// Whether the store process that accepted the connection is still running.
     pub(super) open: bool,
-    /// The node has abandoned the connection. Commands that it sent may still arrive.
+    /// Whether the chat node has closed its end of the connection. Requests that it already sent may still
+    /// reach the store.
     pub(super) orphaned: bool,
 }
 
 impl Store {
-    /// Opens a connection. Returns its id and the store's process that it leads to.
-    pub(in crate::shared) fn connect(&mut self, slot: usize, now_ms: u64) -> Option<(u64, u64)> {
+    /// Opens a connection from the node on host `slot`. Returns `None` if the store is down or unreachable.
+    pub(in crate::shared) fn connect(&mut self, slot: usize, now_ms: u64) -> Option<ConnectionHandle> {
         if !self.is_up() || self.is_cut(slot, now_ms) {
             return None;
         }
         let id = self.next_connection;
         self.next_connection += 1;
-        let (up, down) = (VecDeque::new(), VecDeque::new());
-        self.connections.insert(id, Connection { slot, up, down, open: true, orphaned: false });
-        Some((id, self.run))
+        let connection =
+            Connection { slot, up: VecDeque::new(), down: VecDeque::new(), open: true, orphaned: false };
+        self.connections.insert(id, connection);
+        Some(ConnectionHandle { id, process_id: self.process_id })
     }
 
     pub(in crate::shared) fn send(&mut self, connection: u64, request: Request) {
@@ -37,35 +39,36 @@ impl Store {
         }
     }
 
-    /// Whether the node can receive a reply from the connection, or notice its end.
+    /// Returns whether the connection has a reply ready or has been closed.
     pub(in crate::shared) fn has_reply_or_end(&self, connection: u64) -> bool {
         self.connections
             .get(&connection)
             .is_none_or(|connection| connection.orphaned || !connection.open || !connection.down.is_empty())
     }
 
-    /// The next reply; `None` if the connection has ended.
+    /// Removes and returns the next reply on a readable connection. `None` means that the connection is
+    /// closed.
     pub(in crate::shared) fn receive(&mut self, connection: u64) -> Option<Reply> {
         self.connections.get_mut(&connection).filter(|connection| !connection.orphaned)?.down.pop_front()
     }
 
-    /// Closes the node's end of a connection. Commands that the store has not read may arrive later
-    /// or never.
+    /// Closes the chat node's end of a connection. Requests that the store has not read yet may arrive later
+    /// or be lost.
     pub(in crate::shared) fn leave(&mut self, id: u64, rng: &mut Rng) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.orphaned = true;
-        let arrives = match rng.below(4) {
+        let surviving_requests = match rng.below(4) {
             0 => 0,
             1 => rng.index(connection.up.len() + 1),
             _ => connection.up.len(),
         };
-        connection.up.truncate(arrives);
+        connection.up.truncate(surviving_requests);
         if connection.up.is_empty() {
             self.connections.remove(&id);
         }
     }
 
-    /// Abandons all connections of a node whose process is gone.
+    /// Closes all connections of the node on host `slot`, after its process has exited.
     pub(crate) fn abandon(&mut self, slot: usize, rng: &mut Rng) {
         let ids: Vec<u64> = self
             .connections
@@ -78,8 +81,8 @@ impl Store {
         }
     }
 
-    /// Breaks a connection. The node notices at once; commands that it sent reach the store later
-    /// or never.
+    /// Resets a random connection. The chat node notices immediately, and the requests that it already sent
+    /// may arrive later or be lost.
     pub(crate) fn reset_one(&mut self, rng: &mut Rng) {
         let ids: Vec<u64> = self
             .connections

@@ -44,7 +44,7 @@ impl Client {
             }
             (78..=80, Some(channel)) => self.send_line(&format!("NAMES {channel}")),
             (81..=87, _) if channel_with_members.is_some() => {
-                self.moderate(&channel_with_members.unwrap_or_default(), env)
+                self.moderate(&channel_with_members.unwrap_or_default(), env);
             }
             (88, _) => {
                 let message = self.new_text();

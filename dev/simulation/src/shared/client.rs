@@ -25,6 +25,8 @@ use super::store::Reply;
 pub(super) type Answer<T> = oneshot::Sender<Result<T, StoreError>>;
 
 /// A store command that the log has issued but that has not been sent yet.
+///
+/// The lineage (the ID of the shard's log history) is added when the command is sent.
 pub(super) enum Command {
     Append(ShardId, Arc<[u8]>, Hint),
     Save(Box<NewSnapshot>),

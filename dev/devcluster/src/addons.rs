@@ -1,4 +1,4 @@
-//! The cluster's add-ons, DNS and metrics: their images and manifests.
+//! Images and manifests of the cluster's add-ons: CoreDNS and metrics-server.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,32 +19,32 @@ const MANIFESTS: [&str; 2] =
     [include_str!("../addons/node-agent.yaml"), include_str!("../addons/coredns.yaml")];
 const METRICS_MANIFEST: &str = include_str!("../addons/metrics-server.yaml");
 
-/// The programs that are built into images. `pause` is the first container of every pod.
+/// Names of the binaries that are always packaged as images. `pause` is the sandbox container of every pod.
 const IMAGES: [&str; 2] = ["pause", "coredns"];
 
-/// The busybox applets that shell scripts in tests use.
+/// Commands that the busybox image provides in `/bin`, for shell scripts in tests.
 const APPLETS: [&str; 28] = [
     "cat", "cp", "date", "dd", "df", "echo", "env", "grep", "head", "hostname", "httpd", "id", "ip", "ls",
     "mkdir", "nc", "nslookup", "ping", "ps", "rm", "sed", "sh", "sleep", "test", "timeout", "touch", "wc",
     "wget",
 ];
 
-/// The images of the add-ons, of `pause` and of busybox, by name.
+/// Container images by name: the add-ons, `pause` and busybox.
 pub(crate) type Images = BTreeMap<String, Image>;
 
-/// Builds the images that are missing in the cache; returns all of them.
-pub(crate) fn ensure_images(programs: &Programs) -> Result<Images> {
+/// Returns all images that the cluster needs, building any that are not cached yet.
+pub(crate) fn ensure_images(binaries: &Programs) -> Result<Images> {
     let mut images = Images::new();
-    for name in IMAGES.into_iter().chain(programs.has_metrics_server().then_some(METRICS_SERVER)) {
-        let binary = programs.path(name).to_owned();
-        // catatonit is an init process, which also does the work of `pause`.
-        let waits = binary.ends_with("catatonit").then(|| "-P".to_owned());
+    for name in IMAGES.into_iter().chain(binaries.has_metrics_server().then_some(METRICS_SERVER)) {
+        let binary = binaries.path(name).to_owned();
+        // If catatonit substitutes for `pause`, it needs `-P` to run in pause mode.
+        let pause_flag = binary.ends_with("catatonit").then(|| "-P".to_owned());
         let spec = ImageSpec {
             name: name.to_owned(),
-            tag: Some(programs.key(name)?),
+            tag: Some(binaries.key(name)?),
             binary,
             with_libraries: true,
-            arguments: waits.into_iter().collect(),
+            arguments: pause_flag.into_iter().collect(),
             ..ImageSpec::default()
         };
         images.insert(name.to_owned(), cached(&spec)?);
@@ -54,12 +54,12 @@ pub(crate) fn ensure_images(programs: &Programs) -> Result<Images> {
     Ok(images)
 }
 
-/// Name of the image that [`ensure_images`] builds of `pause`.
-pub(crate) fn pause_image(programs: &Programs) -> Result<String> {
-    Ok(format!("{PREFIX}pause:{}", programs.key("pause")?))
+/// Returns the reference (`name:tag`) of the `pause` image.
+pub(crate) fn pause_image(binaries: &Programs) -> Result<String> {
+    Ok(format!("{PREFIX}pause:{}", binaries.key("pause")?))
 }
 
-/// Builds an image with busybox, whose shell the tests use.
+/// Builds the busybox image, which provides a shell for tests.
 fn busybox_image() -> Result<Image> {
     let binary = host::root::find("busybox").context("busybox is not in PATH")?;
     let links = APPLETS.iter().map(|applet| (format!("bin/{applet}"), "/busybox".to_owned()));
@@ -91,7 +91,7 @@ fn image_cache() -> Result<PathBuf> {
     Ok(cache()?.join("images"))
 }
 
-/// All manifests in one YAML text, with images and addresses filled in.
+/// Renders the add-on manifests as multi-document YAML, with image references and addresses substituted.
 pub(crate) fn manifests(images: &Images, nodes: usize, ip_family: IpFamily) -> Result<String> {
     let metrics = images.contains_key(METRICS_SERVER).then_some(METRICS_MANIFEST);
     let mut text = MANIFESTS.into_iter().chain(metrics).collect::<Vec<_>>().join("\n---\n");
@@ -105,30 +105,32 @@ pub(crate) fn manifests(images: &Images, nodes: usize, ip_family: IpFamily) -> R
         .replace("${DNS_REPLICAS}", &replicas)
         .replace("${DNS_SERVICE}", &ip_family.dns_service().to_string())
         .replace("${ANY_ADDRESS}", &ip_family.any_address().to_string());
-    ensure!(!text.contains("${"), "a manifest of an add-on has a variable without a value");
+    ensure!(!text.contains("${"), "an add-on manifest contains an undefined variable");
     Ok(text)
 }
 
-/// Resolves the API server's name with the cluster's name server, from the host.
+/// Checks that cluster DNS works by resolving the API server's Service name from the host.
 pub(crate) fn check_dns(ip_family: IpFamily) -> Result<()> {
     const QUERY_ID: [u8; 2] = [0x63, 0x68];
     let socket = UdpSocket::bind((ip_family.any_address(), 0))?;
     socket.set_read_timeout(Some(Duration::from_millis(500)))?;
     let server = ip_family.dns_service();
-    // Types A and AAAA.
-    let addresses = if server.is_ipv4() { 1 } else { 28 };
-    let query = dns_query(QUERY_ID, addresses, "kubernetes.default.svc.cluster.local");
+    // 1 is the record type A, and 28 is AAAA.
+    let record_type = if server.is_ipv4() { 1 } else { 28 };
+    let query = dns_query(QUERY_ID, record_type, "kubernetes.default.svc.cluster.local");
     socket.send_to(&query, (server, 53))?;
-    let mut answer = [0; 512];
-    let size = socket.recv(&mut answer).context("the cluster's name server does not answer")?;
-    let ok = size > 12 && answer[..2] == QUERY_ID && answer[3] & 0x0f == 0 && answer[6..8] != [0, 0];
-    if !ok {
+    let mut response = [0; 512];
+    let size = socket.recv(&mut response).context("the cluster's name server does not respond")?;
+    let is_our_response = size > 12 && response[..2] == QUERY_ID;
+    let is_success = response[3] & 0x0f == 0;
+    let has_records = response[6..8] != [0, 0];
+    if !(is_our_response && is_success && has_records) {
         bail!("the cluster's name server cannot resolve kubernetes.default.svc.cluster.local");
     }
     Ok(())
 }
 
-/// A DNS query for the records of a name that have this type (RFC 1035, section 4.1).
+/// Encodes a DNS query for the given name and record type (RFC 1035, section 4.1).
 fn dns_query(id: [u8; 2], record_type: u8, name: &str) -> Vec<u8> {
     let mut query = id.to_vec();
     query.extend([0x01, 0x00, 0, 1, 0, 0, 0, 0, 0, 0]);
@@ -140,7 +142,7 @@ fn dns_query(id: [u8; 2], record_type: u8, name: &str) -> Vec<u8> {
     query
 }
 
-/// Size and modification time of an archive; if they are equal, the content is taken to be equal.
+/// Returns a fingerprint for detecting changes to an archive, based on its size and modification time.
 pub(crate) fn fingerprint(archive: &Path) -> Result<String> {
     let metadata = fs::metadata(archive).with_context(|| format!("cannot read {}", archive.display()))?;
     Ok(format!("{} {:?}", metadata.len(), metadata.modified()?))

@@ -1,5 +1,5 @@
-//! The agent of one Kubernetes node: enforces NetworkPolicies and provisions volumes, which
-//! Kubernetes leaves to add-ons.
+//! The agent that runs on each Kubernetes node. It enforces NetworkPolicies and provisions volumes, two tasks
+//! that Kubernetes leaves to add-ons.
 
 use std::path::Path;
 
@@ -7,10 +7,10 @@ use anyhow::Result;
 
 use crate::{policy, volumes, watch};
 
-/// Runs until the process is killed.
+/// Enforces NetworkPolicies and provisions volumes for `node` until the process is killed.
 ///
 /// # Errors
-/// If the kubeconfig is invalid or a watch ends; the machine's init process then restarts the
+/// Fails if the kubeconfig is invalid or a watch terminates. The machine's init process then restarts the
 /// agent.
 pub(crate) async fn run(node: &str, kubeconfig: &Path) -> Result<()> {
     let client = watch::client(kubeconfig).await?;

@@ -1,5 +1,5 @@
-//! The cluster's cgroups. Every process of the cluster is in one of them, which is how processes
-//! are found, frozen and killed.
+//! Manages the cluster's cgroups. Every cluster process belongs to a machine's cgroup, which is used to list,
+//! freeze and kill that machine's processes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,10 +13,10 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::layout::CGROUP;
 
-/// How long the kernel may take to freeze or kill a machine's processes without any of them changing.
+/// Maximum time to wait without progress while freezing or killing a machine's processes.
 const MAX_STALLED: Duration = Duration::from_secs(60);
 
-/// The mounted cgroup hierarchies: several with version 1, one with version 2.
+/// The cgroup hierarchies mounted on the host. cgroup v1 has several hierarchies, and cgroup v2 has one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Cgroups {
     hierarchies: Vec<PathBuf>,
@@ -28,7 +28,7 @@ impl Cgroups {
         Self::parse(&fs::read_to_string("/proc/self/mountinfo").context("cannot read /proc/self/mountinfo")?)
     }
 
-    /// Cgroups that are ordinary files, with one machine that has these processes.
+    /// Creates a fake cgroup hierarchy in `directory`, with one machine that contains the given process IDs.
     #[cfg(test)]
     pub(crate) fn for_tests(directory: &Path, processes: &str) -> Self {
         let machine = directory.join(CGROUP).join("machine");
@@ -50,7 +50,7 @@ impl Cgroups {
                 _ => false,
             };
         }
-        // If both are mounted, version 1 has the controllers, but runc creates cgroups in both.
+        // If both versions are mounted, v1 has the controllers, but runc creates cgroups in both.
         if !version1.is_empty() {
             version1.append(&mut version2);
             return Ok(Self { hierarchies: version1.into_iter().collect(), unified: false });
@@ -61,8 +61,9 @@ impl Cgroups {
         }
     }
 
-    /// Creates a machine's cgroups, with a child `system` for its daemons; kubelet adds those of
-    /// pods.
+    /// Creates a machine's cgroups, including a `system` child cgroup for its daemons.
+    ///
+    /// The kubelet creates the cgroups for pods.
     pub(crate) fn create(&self, machine: &str) -> Result<()> {
         for hierarchy in &self.hierarchies {
             let mut dir = hierarchy.clone();
@@ -74,7 +75,7 @@ impl Cgroups {
                 dir.push(part);
                 fs::create_dir_all(&dir)
                     .with_context(|| format!("cannot create the cgroup {}", dir.display()))?;
-                // No process can join a cpuset without processors and memory nodes.
+                // A process cannot join a cpuset that has no CPUs or memory nodes, so copy the parent's.
                 for file in ["cpuset.cpus", "cpuset.mems"] {
                     if !self.unified && dir.join(file).exists() {
                         fs::write(dir.join(file), fs::read(parent.join(file))?)
@@ -95,7 +96,7 @@ impl Cgroups {
         Ok(())
     }
 
-    /// Process ids, as seen by the host, of all processes of a machine.
+    /// Returns the host PIDs of all processes in a machine's cgroups.
     pub(crate) fn processes(&self, machine: &str) -> BTreeSet<i32> {
         let mut found = BTreeSet::new();
         for hierarchy in &self.hierarchies {
@@ -104,14 +105,14 @@ impl Cgroups {
         found
     }
 
-    /// Names of all machines that have cgroups, running or not.
+    /// Returns the names of all machines that have cgroups, whether or not they are running.
     pub(crate) fn machines(&self) -> BTreeSet<String> {
         let dirs = self.hierarchies.iter().flat_map(|hierarchy| children(&hierarchy.join(CGROUP)));
         dirs.filter_map(|dir| Some(dir.file_name()?.to_str()?.to_owned())).collect()
     }
 
     pub(crate) fn set_frozen(&self, machine: &str, frozen: bool) -> Result<()> {
-        let (file, word, wanted) = match (self.unified, frozen) {
+        let (file, value, wanted) = match (self.unified, frozen) {
             (true, true) => ("cgroup.freeze", "1", "1"),
             (true, false) => ("cgroup.freeze", "0", "0"),
             (false, true) => ("freezer.state", "FROZEN", "FROZEN"),
@@ -122,13 +123,13 @@ impl Cgroups {
         };
         let mut patience = Patience::new(MAX_STALLED, Instant::now());
         loop {
-            fs::write(&path, word).with_context(|| format!("cannot write {}", path.display()))?;
+            fs::write(&path, value).with_context(|| format!("cannot write {}", path.display()))?;
             if fs::read_to_string(&path)?.trim() == wanted {
                 return Ok(());
             }
             patience
                 .observe("", Instant::now())
-                .with_context(|| format!("gave up waiting for {} to become {word}", path.display()))?;
+                .with_context(|| format!("gave up waiting for {} to become {value}", path.display()))?;
             thread::sleep(Duration::from_millis(10));
         }
     }
@@ -139,16 +140,16 @@ impl Cgroups {
         matches!(state.as_deref().map(str::trim), Some("1" | "FROZEN" | "FREEZING"))
     }
 
-    /// Kills all processes of a machine at once, as a power failure does, and removes its cgroups.
+    /// Kills all of a machine's processes with SIGKILL and removes its cgroups.
     pub(crate) fn destroy(&self, machine: &str) -> Result<()> {
         let mut patience = Patience::new(MAX_STALLED, Instant::now());
         loop {
             let alive = self.processes(machine);
             for &id in &alive {
-                // An error means that the process has ended already.
+                // An error means that the process has already exited.
                 let _ = Pid::from_raw(id).map(|pid| kill_process(pid, Signal::KILL));
             }
-            // Frozen processes end only once they are thawed.
+            // Frozen processes do not exit until they are thawed.
             if self.is_frozen(machine) {
                 self.set_frozen(machine, false)?;
             }
@@ -169,7 +170,7 @@ impl Cgroups {
         }
     }
 
-    /// Removes the parent of the machines' cgroups; all machines must be destroyed before.
+    /// Removes the cluster's root cgroup. All machines must have been destroyed first.
     pub(crate) fn remove_root(&self) -> Result<()> {
         for hierarchy in &self.hierarchies {
             let dir = hierarchy.join(CGROUP);
@@ -181,7 +182,7 @@ impl Cgroups {
         Ok(())
     }
 
-    /// Lists the cluster's cgroups that still exist.
+    /// Returns the paths of the cluster's root cgroups that still exist.
     pub(crate) fn leftovers(&self) -> Vec<PathBuf> {
         self.hierarchies.iter().map(|hierarchy| hierarchy.join(CGROUP)).filter(|dir| dir.exists()).collect()
     }
@@ -192,11 +193,11 @@ impl Cgroups {
     }
 }
 
-/// Enables all controllers of a version 2 cgroup for its children.
+/// Enables all available controllers for the children of a v2 cgroup.
 fn delegate_controllers(dir: &Path) {
     let Ok(controllers) = fs::read_to_string(dir.join("cgroup.controllers")) else { return };
     for controller in controllers.split_whitespace() {
-        // One write per controller, since one that cannot be enabled makes the whole write fail.
+        // Write each controller separately: a write fails as a whole if any controller cannot be enabled.
         drop(fs::write(dir.join("cgroup.subtree_control"), format!("+{controller}")));
     }
 }
@@ -211,7 +212,7 @@ fn children(dir: &Path) -> Vec<PathBuf> {
 
 fn collect_processes(dir: &Path, found: &mut BTreeSet<i32>) {
     let procs = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
-    // 0 is a process outside of this process's PID namespace.
+    // Processes outside of our PID namespace are listed as 0.
     found.extend(procs.lines().filter_map(|line| line.parse::<i32>().ok()).filter(|&id| id > 0));
     for child in children(dir) {
         collect_processes(&child, found);

@@ -1,7 +1,7 @@
 //! Starts and stops the cluster, and injects faults into it.
 //!
-//! All calls block; asynchronous code must use a blocking task. A lock makes sure that only one
-//! call at a time changes the cluster, across processes too. Changes need root.
+//! All calls block, so asynchronous code must use a blocking task. A file lock serializes changes to the
+//! cluster, even across processes. Changes require root.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,10 +27,10 @@ use crate::readiness::{FOR_THE_API, api_port_answers};
 use crate::supplies::Supplies;
 use crate::{control_plane, network, node, nodes, requirements};
 
-/// The size and timings of a cluster.
+/// Configuration of a development cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Options {
-    /// Number of Kubernetes nodes, 1 to [`MAX_NODES`].
+    /// Number of Kubernetes nodes, from 1 to [`MAX_NODES`].
     pub nodes: usize,
     pub timings: Timings,
     #[serde(default)]
@@ -39,75 +39,75 @@ pub struct Options {
     pub ip_family: IpFamily,
 }
 
-/// How fast Kubernetes detects and repairs failures.
+/// Selects how quickly Kubernetes detects a failed node and evicts its pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Timings {
-    /// A lost node is detected after 8 s, and its pods are evicted 10 s later.
+    /// Shortened timeouts: a failed node is detected after 8 s, and its pods are evicted 10 s later.
     Tuned,
-    /// The defaults of Kubernetes: 50 s and 300 s.
+    /// The Kubernetes defaults: a failed node is detected after 50 s, and its pods are evicted 300 s later.
     Defaults,
 }
 
-/// Handle of the cluster on this host. The cluster keeps running when the handle is dropped.
+/// A handle to the development cluster on this host. Dropping the handle does not stop the cluster.
 #[derive(Debug, Clone)]
 pub struct Cluster {
     pub(crate) options: Options,
     pub(crate) cgroups: Cgroups,
-    pub(crate) programs: Programs,
+    pub(crate) binaries: Programs,
 }
 
 impl Cluster {
-    /// Gets what [`Self::start`] needs. This is the part of a start that needs no root.
+    /// Prepares the binaries and images that [`Self::start`] needs. Does not have to run as root.
     ///
     /// # Errors
-    /// If the options do not fit the existing cluster, this host lacks a requirement, or a build fails.
+    /// Fails if the options conflict with the existing cluster, a host requirement is missing, or a build
+    /// fails.
     pub fn supplies(options: Options) -> Result<Supplies> {
         check_options(options)?;
         match Programs::saved() {
-            // A running cluster keeps its programs, also after the user has installed others.
-            Ok(programs) if saved_options().is_some() && programs.exist() => {
+            // A running cluster keeps its binaries, even if the user has installed other versions since.
+            Ok(binaries) if saved_options().is_some() && binaries.exist() => {
                 requirements::ensure()?;
-                Supplies::of(programs)
+                Supplies::of(binaries)
             }
             _ => Supplies::gather(options.release),
         }
     }
 
-    /// Starts a cluster, or repairs and completes the existing one; returns once everything in it
-    /// works.
+    /// Starts a new cluster or repairs the existing one, and waits until it is ready.
     ///
     /// # Errors
-    /// If the cluster does not become ready. Started processes keep running, so that their logs can be
-    /// read; another start or stop continues from there.
-    pub fn start(options: Options, supplies: &Supplies) -> Result<Self> {
+    /// Fails if the cluster does not become ready. Its processes are left running so that their logs can be
+    /// inspected. It is safe to call `start` or `stop` afterwards.
+    pub fn start(options: Options, artifacts: &Supplies) -> Result<Self> {
         let _lock = Lock::acquire()?;
         check_options(options)?;
-        let cluster = Self { options, cgroups: Cgroups::detect()?, programs: supplies.programs.clone() };
+        let cluster = Self { options, cgroups: Cgroups::detect()?, binaries: artifacts.binaries.clone() };
         cluster.install()?;
-        cluster.start_machines(&supplies.images)?;
+        cluster.start_machines(&artifacts.images)?;
         info!("waiting for the API server");
         cluster.wait_for_api()?;
-        cluster.apply_addons(&supplies.images)?;
+        cluster.apply_addons(&artifacts.images)?;
         cluster.wait_ready()?;
         Ok(cluster)
     }
 
-    /// Adds the add-ons of these supplies, such as metrics-server. Does not wait until they work.
+    /// Installs the add-ons in `artifacts`, such as metrics-server, without waiting for them to become ready.
     ///
     /// # Errors
-    /// If their images cannot be loaded, or the API server rejects them.
-    pub fn add(&mut self, supplies: &Supplies) -> Result<()> {
+    /// Fails if an image cannot be loaded or the API server rejects a manifest.
+    pub fn add(&mut self, artifacts: &Supplies) -> Result<()> {
         let _lock = Lock::acquire()?;
-        self.programs = supplies.programs.clone();
-        self.programs.save()?;
-        for image in supplies.images.values() {
+        self.binaries = artifacts.binaries.clone();
+        self.binaries.save()?;
+        for image in artifacts.images.values() {
             nodes::keep_image(&image.archive)?;
         }
         self.import_images()?;
-        self.apply_addons(&supplies.images)
+        self.apply_addons(&artifacts.images)
     }
 
-    /// Loads the kept images into every running node.
+    /// Imports the stored image archives into every running Kubernetes node.
     fn import_images(&self) -> Result<()> {
         self.on_every_node(
             |index| {
@@ -125,25 +125,25 @@ impl Cluster {
         })
     }
 
-    /// The cluster that is running on this host.
+    /// Returns a handle to the cluster that is running on this host.
     ///
     /// # Errors
-    /// If there is none.
+    /// Fails if no cluster is running.
     pub fn running() -> Result<Self> {
         let options =
             saved_options().context("no cluster is running on this host; start one with: devcluster up")?;
-        Ok(Self { options, cgroups: Cgroups::detect()?, programs: Programs::saved()? })
+        Ok(Self { options, cgroups: Cgroups::detect()?, binaries: Programs::saved()? })
     }
 
-    /// Whether this host has a cluster, or what a crash has left of one.
+    /// Returns whether a cluster exists on this host, including leftovers from a crash.
     pub(crate) fn exists() -> Result<bool> {
         Ok(state().exists() || Path::new(LOCK).exists() || !Cgroups::detect()?.leftovers().is_empty())
     }
 
-    /// Stops the cluster and removes everything that belongs to it, also after a crash.
+    /// Stops the cluster and removes its cgroups, network and files. Also cleans up after a crash.
     ///
     /// # Errors
-    /// If a part of it cannot be removed.
+    /// Fails if any of these resources cannot be removed.
     pub fn stop() -> Result<()> {
         let lock = Lock::acquire()?;
         let cgroups = Cgroups::detect()?;
@@ -156,102 +156,107 @@ impl Cluster {
         lock.remove()
     }
 
-    /// Number of Kubernetes nodes of the cluster.
+    /// Returns the number of Kubernetes nodes in the cluster.
     #[must_use]
     pub fn nodes(&self) -> usize {
         self.options.nodes
     }
 
-    /// The options with which the cluster was started.
+    /// Returns the options that the cluster was started with.
     #[must_use]
     pub fn options(&self) -> Options {
         self.options
     }
 
-    /// The directory with kubectl, helm and ctr, for `PATH`.
+    /// Returns the directory that contains `kubectl`, `helm` and `ctr`, for adding to `PATH`.
     #[must_use]
     pub fn path(&self) -> PathBuf {
         state().join("path")
     }
 
-    /// Runs kubectl as the administrator; returns its output.
+    /// Runs kubectl as the cluster administrator and returns its standard output.
     ///
     /// # Errors
-    /// If kubectl fails, with its error output.
+    /// Fails if kubectl fails. The error includes kubectl's standard error.
     pub fn kubectl(&self, arguments: &[&str]) -> Result<String> {
         self.kubectl_with_input(arguments, "")
     }
 
-    /// Like [`Self::kubectl`], with standard input, such as manifests.
+    /// Like [`Self::kubectl`], but writes `input` to kubectl's standard input.
     ///
     /// # Errors
-    /// If kubectl fails, with its error output.
+    /// Fails if kubectl fails. The error includes kubectl's standard error.
     pub fn kubectl_with_input(&self, arguments: &[&str], input: &str) -> Result<String> {
-        let mut command = Command::new(self.programs.path("kubectl"));
+        let mut command = Command::new(self.binaries.path("kubectl"));
         command.arg("--kubeconfig").arg(kubeconfig()).args(arguments);
         run_with_input(&mut command, input, Duration::from_secs(180))
     }
 
-    /// Disconnects a node from the network. Processes and pods on the node still reach each other.
+    /// Disconnects a Kubernetes node from the network. Processes and pods on that node can still reach each
+    /// other.
     ///
     /// # Errors
-    /// If there is no such node or it is powered off.
+    /// Fails if the node does not exist or is powered off.
     pub fn cut(&self, node: usize) -> Result<()> {
         self.set_link(node, false)
     }
 
-    /// Undoes [`Self::cut`].
+    /// Reconnects a Kubernetes node to the network after [`Self::disconnect_node`].
     ///
     /// # Errors
-    /// If there is no such node or it is powered off.
+    /// Fails if the node does not exist or is powered off.
     pub fn heal(&self, node: usize) -> Result<()> {
         self.set_link(node, true)
     }
 
-    /// Suspends all processes of a node; its network connections stay.
+    /// Suspends all processes on a Kubernetes node. Network connections stay open.
     ///
     /// # Errors
-    /// If there is no such node or it is powered off.
+    /// Fails if the node does not exist or is powered off.
     pub fn freeze(&self, node: usize) -> Result<()> {
         let _lock = Lock::acquire()?;
         self.cgroups.set_frozen(&self.running_node(node)?, true)
     }
 
-    /// Undoes [`Self::freeze`].
+    /// Resumes the processes on a Kubernetes node after [`Self::freeze`].
     ///
     /// # Errors
-    /// If there is no such node or it is powered off.
+    /// Fails if the node does not exist or is powered off.
     pub fn thaw(&self, node: usize) -> Result<()> {
         let _lock = Lock::acquire()?;
         self.cgroups.set_frozen(&self.running_node(node)?, false)
     }
 
-    /// Kills all processes of a node at once. Its disk stays; its mounts and its network are
-    /// removed.
+    /// Simulates a power failure by killing all processes on a Kubernetes node.
+    ///
+    /// The node's files are preserved. Its mounts and network interfaces are removed.
     ///
     /// # Errors
-    /// If there is no such node, or its processes do not end.
+    /// Fails if the node does not exist or its processes do not exit.
     pub fn power_off(&self, node: usize) -> Result<()> {
         let _lock = Lock::acquire()?;
         machine::power_off(&self.cgroups, &self.known_node(node)?)
     }
 
-    /// Boots a node that is powered off; returns once its daemons are started. Use
-    /// [`Self::wait_ready`] to wait until Kubernetes is ready too.
+    /// Boots a powered-off Kubernetes node and starts its daemons.
+    ///
+    /// Use [`Self::wait_ready`] to wait for the node to become Ready.
     ///
     /// # Errors
-    /// If there is no such node or it does not boot.
+    /// Fails if the node does not exist or does not boot.
     pub fn power_on(&self, node: usize) -> Result<()> {
         let _lock = Lock::acquire()?;
         self.known_node(node)?;
         self.ensure_node(self.lan()?, node)
     }
 
-    /// An `nsenter` command to which the caller adds a program and its arguments. The program sees
-    /// the node's network, processes and mounts, and its own mounts end with the node.
+    /// Returns an `nsenter` command that enters the network, mount and PID namespaces of a Kubernetes node.
+    ///
+    /// The caller appends the binary to run and its arguments. Mounts that the command creates are removed
+    /// when the node stops.
     ///
     /// # Errors
-    /// If there is no such node or it is powered off.
+    /// Fails if the node does not exist or is powered off.
     pub fn command_on(&self, node: usize) -> Result<Command> {
         let name = self.running_node(node)?;
         let pid =
@@ -261,36 +266,39 @@ impl Cluster {
         Ok(command)
     }
 
-    /// Whether a node's machine is running.
+    /// Returns whether the Kubernetes node with the given index is powered on.
     #[must_use]
     pub fn is_powered(&self, node: usize) -> bool {
         machine::running(&self.cgroups, &node_name(node)).is_some()
     }
 
-    /// Kills the API server, which stays down until [`Self::start_api_server`], and the controllers
-    /// with it. In other clusters, these end by themselves: they lose their lease. If they went on, they
-    /// would take every node for dead after the outage, and no Service would lead to a pod for up to a
-    /// minute, not even that of the DNS.
+    /// Kills the API server and the controller manager. Both stay down until [`Self::start_api_server`] is
+    /// called.
+    ///
+    /// In a production cluster, the controller manager would lose its lease and exit by itself. If it kept
+    /// running here, it would consider every node dead after the outage. All Services, including DNS, would
+    /// then have no endpoints for up to a minute.
     ///
     /// # Errors
-    /// If the control plane is not running, or the process does not end.
+    /// Fails if the control plane is not running or the API server does not exit.
     pub fn kill_api_server(&self) -> Result<()> {
         let _lock = Lock::acquire()?;
         machine::running(&self.cgroups, CONTROL_PLANE)
             .context("the control plane is not running; start it with: devcluster up")?;
         machine::hold(CONTROL_PLANE, control_plane::CONTROLLER_MANAGER)?;
         machine::hold(CONTROL_PLANE, control_plane::API_SERVER)?;
-        self.wait(&[]).until("the end of the API server", || {
-            ensure!(!api_port_answers(), "its port still answers");
+        self.wait(&[]).until("the API server to exit", || {
+            ensure!(!api_port_answers(), "its port still accepts connections");
             Ok(())
         })
     }
 
-    /// Starts the API server again. Waits until it is ready and every running node has reported to it,
-    /// and then starts the controllers.
+    /// Restarts the API server and the controller manager after [`Self::kill_api_server`].
+    ///
+    /// The controller manager starts only after every running node has reported to the API server.
     ///
     /// # Errors
-    /// If that takes too long.
+    /// Fails if the API server or a node does not become ready in time.
     pub fn start_api_server(&self) -> Result<()> {
         let _lock = Lock::acquire()?;
         machine::unhold(CONTROL_PLANE, control_plane::API_SERVER)?;
@@ -299,19 +307,21 @@ impl Cluster {
         machine::unhold(CONTROL_PLANE, control_plane::CONTROLLER_MANAGER)
     }
 
-    /// Loads an image archive (OCI layout or `docker save`) into every node, and keeps it for nodes
-    /// that start later.
+    /// Loads an image archive (OCI layout or `docker save`) into every Kubernetes node.
+    ///
+    /// The archive is stored so that nodes that start later load it too.
     ///
     /// # Errors
-    /// If the archive cannot be read, or containerd on a node rejects it.
+    /// Fails if the archive cannot be read or containerd rejects it.
     pub fn load_image(&self, archive: &Path) -> Result<()> {
         let _lock = Lock::acquire()?;
         nodes::keep_image(archive)?;
         self.import_images()
     }
 
-    /// Writes the cluster's options, programs and credentials before any machine starts, so that
-    /// `up` and `down` work after a crash too.
+    /// Writes the cluster's options, binary paths and credentials to the state directory.
+    ///
+    /// This runs before any machine starts, so that `up` and `down` also work after a crash.
     fn install(&self) -> Result<()> {
         for dir in ["bin", "path", "machines", "images", "pki"] {
             let dir = state().join(dir);
@@ -319,21 +329,21 @@ impl Cluster {
         }
         use std::os::unix::fs::PermissionsExt as _;
         fs::set_permissions(state().join("pki"), fs::Permissions::from_mode(0o700))?;
-        self.programs.save()?;
+        self.binaries.save()?;
         fs::write(state().join("cluster.json"), serde_json::to_string_pretty(&self.options)?)?;
-        for program in ["kubectl", "helm", "ctr"] {
-            let link = self.path().join(program);
+        for tool in ["kubectl", "helm", "ctr"] {
+            let link = self.path().join(tool);
             drop(fs::remove_file(&link));
-            std::os::unix::fs::symlink(self.programs.path(program), &link)
+            std::os::unix::fs::symlink(self.binaries.path(tool), &link)
                 .with_context(|| format!("cannot create {}", link.display()))?;
         }
-        let program = program_file()?;
-        if fs::canonicalize(&program)? != own_program() {
-            // The file of a running program cannot be overwritten, but it can be replaced by a
-            // rename.
-            let part = own_program().with_extension("new");
-            fs::copy(&program, &part).with_context(|| format!("cannot copy {}", program.display()))?;
-            fs::rename(&part, own_program())?;
+        let executable = program_file()?;
+        if fs::canonicalize(&executable)? != own_program() {
+            // A running executable cannot be overwritten, but it can be replaced by a rename.
+            let temp_path = own_program().with_extension("new");
+            fs::copy(&executable, &temp_path)
+                .with_context(|| format!("cannot copy {}", executable.display()))?;
+            fs::rename(&temp_path, own_program())?;
         }
         control_plane::ensure_credentials()?;
         for index in 0..self.options.nodes {
@@ -344,14 +354,14 @@ impl Cluster {
 
     fn start_machines(&self, images: &Images) -> Result<()> {
         machine::load_kernel_modules();
-        let lan = MachineSpec::bare(LAN, self.programs.root());
+        let lan = MachineSpec::bare(LAN, self.binaries.root());
         let lan = match machine::running(&self.cgroups, LAN) {
             Some(pid) if machine::runs_spec(&lan) && network::host_link_exists() => {
                 network::route_host(self.options.nodes, self.options.ip_family)?;
                 pid
             }
             _ => {
-                // Without the bridge, no machine has a network: start all of them again.
+                // No machine has a network without the bridge, so restart all machines.
                 destroy_machines(&self.cgroups)?;
                 info!("starting the network, the control plane and {} nodes", self.options.nodes);
                 let pid = machine::boot(&own_program(), &self.cgroups, &lan)?;
@@ -360,7 +370,7 @@ impl Cluster {
             }
         };
         machine::release(LAN)?;
-        let control_plane = control_plane::spec(&self.programs, self.options);
+        let control_plane = control_plane::spec(&self.binaries, self.options);
         self.ensure_machine(lan, &control_plane, CONTROL_PLANE_NUMBER)?;
         for image in images.values() {
             nodes::keep_image(&image.archive)?;
@@ -369,12 +379,12 @@ impl Cluster {
     }
 
     fn ensure_node(&self, lan: i32, index: usize) -> Result<()> {
-        let spec = node::spec(&self.programs, index, self.options, &addons::pause_image(&self.programs)?);
+        let spec = node::spec(&self.binaries, index, self.options, &addons::pause_image(&self.binaries)?);
         self.ensure_machine(lan, &spec, node_number(index))?;
         nodes::import_images(self, index)
     }
 
-    /// Boots a machine, or undoes all injected faults on a running one.
+    /// Boots a machine. If it is already running with the same spec, reverts all injected faults instead.
     fn ensure_machine(&self, lan: i32, spec: &MachineSpec, number: u8) -> Result<()> {
         let name = &spec.name;
         if machine::running(&self.cgroups, name).is_some() && machine::runs_spec(spec) {
@@ -448,7 +458,7 @@ fn check_options(options: Options) -> Result<()> {
     let Some(old) = saved_options() else { return Ok(()) };
     ensure!(
         old.release == options.release && old.ip_family == options.ip_family,
-        "the cluster runs another release of Kubernetes or other address families; stop it first: devcluster down"
+        "the running cluster has a different Kubernetes release or IP family; stop it first: devcluster down"
     );
     ensure!(
         old.nodes <= options.nodes,
@@ -463,15 +473,17 @@ fn saved_options() -> Option<Options> {
     serde_json::from_str(&fs::read_to_string(state().join("cluster.json")).ok()?).ok()
 }
 
-/// Finds the `devcluster` program, which the machines run. This process may be a test or another
-/// program that uses the library.
+/// Returns the path of the `devcluster` binary.
+///
+/// This is not always the current executable, which may be a test or another binary that uses this library.
 fn program_file() -> Result<PathBuf> {
-    let own = std::env::current_exe().context("cannot find this program's own file")?;
-    let places = [Some(own.clone()), sibling(own.parent()), sibling(own.parent().and_then(Path::parent))];
-    let named = |path: &PathBuf| path.file_name().is_some_and(|name| name == "devcluster") && path.is_file();
-    places.into_iter().flatten().find(named).with_context(|| {
+    let own = std::env::current_exe().context("cannot determine the path of the current executable")?;
+    let candidates = [Some(own.clone()), sibling(own.parent()), sibling(own.parent().and_then(Path::parent))];
+    let is_devcluster =
+        |path: &PathBuf| path.file_name().is_some_and(|name| name == "devcluster") && path.is_file();
+    candidates.into_iter().flatten().find(is_devcluster).with_context(|| {
         format!(
-            "cannot find the program devcluster next to {}; build it with: cargo build -p devcluster",
+            "cannot find the devcluster binary next to {}; build it with: cargo build -p devcluster",
             own.display()
         )
     })
@@ -481,10 +493,12 @@ fn sibling(directory: Option<&Path>) -> Option<PathBuf> {
     directory.map(|directory| directory.join("devcluster"))
 }
 
-/// Lists everything on this host that belongs to a cluster; empty after [`Cluster::stop`].
+/// Lists the cluster's cgroups, files, links, mounts, routes and processes that still exist on this host.
+///
+/// The list is empty after [`Cluster::stop`].
 ///
 /// # Errors
-/// If the state of this host cannot be read.
+/// Fails if the state of the host cannot be read.
 pub fn leftovers() -> Result<Vec<String>> {
     let cgroups = Cgroups::detect()?;
     let mut found: Vec<String> =
@@ -508,7 +522,7 @@ pub fn leftovers() -> Result<Vec<String>> {
     for entry in fs::read_dir("/proc")?.flatten() {
         let command = fs::read(entry.path().join("cmdline")).unwrap_or_default();
         let command = String::from_utf8_lossy(&command).replace('\0', " ");
-        // A zombie process has no command line any more.
+        // Zombie processes do not match, because their command line is empty.
         if command.contains(STATE) || command.contains(machine::TOOLS_MOUNT) {
             found.push(format!("process {} {command}", entry.file_name().display()));
         }

@@ -1,4 +1,4 @@
-//! The command line of `devcluster`. A command that needs root starts itself again through sudo.
+//! The `devcluster` command line. Commands that require root re-execute themselves through sudo.
 
 use std::env;
 use std::ffi::OsString;
@@ -25,7 +25,7 @@ use crate::programs::{self, Release};
 use crate::supplies::Supplies;
 use crate::{agent, self_test, status};
 
-/// Enough to isolate one Kubernetes node while the others keep a majority.
+/// Default number of Kubernetes nodes. With three nodes, a majority remains when one node is isolated.
 const DEFAULT_NODES: usize = 3;
 
 const TO_REACH_MACHINES: &str = "to reach the cluster's machines";
@@ -36,18 +36,18 @@ const TO_REACH_MACHINES: &str = "to reach the cluster's machines";
 struct Arguments {
     #[command(subcommand)]
     verb: Verb,
-    /// The supplies as JSON, which the user's process hands to the one that it starts as root.
-    #[arg(long, hide = true)]
-    supplies: Option<String>,
+    /// JSON description of the prepared binaries and images. Passed internally when re-executing as root.
+    #[arg(long = "supplies", hide = true)]
+    artifacts: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Start a cluster, or repair the existing one; download or compile missing programs first.
+    /// Start a cluster or repair the existing one. Missing binaries are downloaded or compiled first.
     Up(Start),
-    /// Stop the cluster and remove it; built programs and images stay in the cache.
+    /// Stop and remove the cluster. Cached binaries and images are kept.
     Down,
-    /// Show the machines with their memory, and the Kubernetes nodes.
+    /// Show the state and memory usage of each simulated machine, and list the Kubernetes nodes.
     Status,
     /// Disconnect a node from the network.
     Cut { node: usize },
@@ -57,12 +57,12 @@ enum Verb {
     Freeze { node: usize },
     /// Resume the processes of a frozen node.
     Thaw { node: usize },
-    /// Kill all processes of a node at once, as a power failure does.
+    /// Simulate a power failure by killing all processes of a node.
     PowerOff { node: usize },
     /// Boot a node, and wait until it is Ready.
     PowerOn { node: usize },
-    /// Run a program of this host inside a node, with its network, processes and mounts:
-    /// devcluster exec 0 -- df -h
+    /// Run a command from this host in a node's network, PID and mount namespaces. Example: devcluster exec 0
+    /// -- df -h
     Exec {
         node: usize,
         #[arg(last = true, required = true)]
@@ -70,25 +70,25 @@ enum Verb {
     },
     /// Load an image archive into every node.
     LoadImage { file: PathBuf },
-    /// Build an image from one program, and load it into the cluster if one is running.
+    /// Build a container image from a binary, and load it into the cluster if one is running.
     Image {
-        /// Name of the image: localhost/chat/NAME.
+        /// Name of the image. The full name is localhost/chat/NAME.
         #[arg(long)]
         name: String,
-        /// Tag of the image; by default a hash of its content.
+        /// Tag of the image. Defaults to a hash of the image's content.
         #[arg(long)]
         tag: Option<String>,
-        /// Path of the program, which becomes the entry point.
+        /// Path of the binary to use as the image's entry point.
         #[arg(long)]
         binary: PathBuf,
-        /// Add the shared libraries that the program needs, from this host. Without this, the
-        /// program must be static.
+        /// Copy the binary's shared libraries from this host into the image. Without this flag, the binary
+        /// must be statically linked.
         #[arg(long)]
         with_libraries: bool,
-        /// Add a symbolic link, as PATH-INSIDE=TARGET; may be repeated.
+        /// Add a symbolic link at PATH in the image that points to TARGET. May be repeated.
         #[arg(long = "link", value_name = "PATH=TARGET")]
         links: Vec<String>,
-        /// Add a file, as SOURCE=PATH-INSIDE; may be repeated.
+        /// Copy the host file SOURCE to PATH in the image. May be repeated.
         #[arg(long = "file", value_name = "SOURCE=PATH")]
         files: Vec<String>,
     },
@@ -97,36 +97,37 @@ enum Verb {
         #[command(subcommand)]
         action: ApiServerAction,
     },
-    /// Add metrics-server, for `kubectl top` and autoscaling on CPU. It is compiled with Go.
+    /// Install metrics-server, which `kubectl top` and CPU-based autoscaling need. It is compiled with Go.
     Metrics,
-    /// Get all programs and images of a cluster without starting it.
+    /// Download or build all binaries and images without starting a cluster.
     Build {
-        /// Release of Kubernetes.
+        /// Kubernetes release to use.
         #[arg(long, default_value = "prebuilt")]
         kubernetes: Release,
         /// Compile metrics-server as well.
         #[arg(long)]
         metrics_server: bool,
     },
-    /// Print the path of a Go compiler, which is installed if there is none.
+    /// Print the path of the Go compiler, installing Go first if necessary.
     #[command(hide = true)]
     Go,
-    /// Print the path of a program, which is installed from conda-forge if it is missing; nothing if it cannot be.
+    /// Print the path of a binary, installing it from conda-forge if necessary. Prints nothing if it is
+    /// unavailable.
     #[command(hide = true)]
     Conda { program: String, package: String },
-    /// Print the path of a program, which is unpacked from the first of Debian's packages that has it if it is missing;
-    /// nothing if it cannot be.
+    /// Print the path of a binary, extracting it from one of the given Debian packages if necessary. Prints
+    /// nothing if it is unavailable.
     #[command(hide = true)]
     Debian { program: String, packages: Vec<String> },
     /// Print shell commands that set PATH and KUBECONFIG: eval "$(devcluster env)"
     Env,
-    /// Start a cluster, inject every kind of fault, and check that it recovers and is removed
+    /// Start a cluster, inject every kind of fault, and check that the cluster recovers and can be removed
     /// completely.
     SelfTest {
         #[arg(long, default_value_t = DEFAULT_NODES)]
         nodes: usize,
     },
-    /// Run the agent of one Kubernetes node, for NetworkPolicies and volumes.
+    /// Run the agent that enforces NetworkPolicies and provisions volumes on a Kubernetes node.
     #[command(hide = true)]
     NodeAgent {
         #[arg(long)]
@@ -134,7 +135,7 @@ enum Verb {
         #[arg(long)]
         kubeconfig: PathBuf,
     },
-    /// Steps of starting a machine; `devcluster` itself runs them.
+    /// Run one step of booting a simulated machine. For internal use by `devcluster`.
     #[command(hide = true)]
     Machine {
         #[command(subcommand)]
@@ -144,17 +145,17 @@ enum Verb {
 
 #[derive(Debug, Args)]
 struct Start {
-    /// Number of Kubernetes nodes; by default as many as the running cluster has, or 3.
+    /// Number of Kubernetes nodes. Defaults to the size of the running cluster, or 3 for a new cluster.
     #[arg(long)]
     nodes: Option<usize>,
-    /// Use Kubernetes' own, slower timeouts for detecting and repairing failures.
+    /// Use the slower Kubernetes default timeouts for detecting node failures and evicting pods.
     #[arg(long)]
     default_timings: bool,
-    /// Release of Kubernetes; by default that of the running cluster, or one whose programs exist.
+    /// Kubernetes release to use. Defaults to the running cluster's release, or `prebuilt` for a new cluster.
     #[arg(long)]
     kubernetes: Option<Release>,
-    /// Address families of pods, Services and Kubernetes nodes; by default those of the running
-    /// cluster, or IPv4.
+    /// IP family of pods, Services and nodes. Defaults to the running cluster's family, or IPv4 for a new
+    /// cluster.
     #[arg(long)]
     ip_family: Option<IpFamily>,
 }
@@ -183,7 +184,7 @@ enum MachineStep {
     Init { name: String },
 }
 
-/// Runs the command line of this process.
+/// Parses the command line, runs the requested command and returns the exit code.
 #[must_use]
 pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
@@ -205,39 +206,41 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run(Arguments { verb, supplies }: Arguments) -> Result<()> {
+fn run(Arguments { verb, artifacts }: Arguments) -> Result<()> {
     ensure!(
         !verb.fills_the_cache() || root::needless_sudo(&env::current_exe()?).is_none(),
-        "this command fills your cache as you, and uses sudo for what needs root. Type it without sudo"
+        "run this command without sudo: it writes to your cache directory, and calls sudo itself when it needs root"
     );
     let purpose = verb.purpose_of_root()?;
     purpose.map_or(Ok(()), root::obtain)?;
-    let supplies = match supplies {
-        Some(text) => Some(serde_json::from_str(&text).context("--supplies is damaged")?),
+    let artifacts = match artifacts {
+        Some(text) => Some(serde_json::from_str(&text).context("--supplies is invalid")?),
         None => verb.supplies()?,
     };
     if purpose.is_some() {
         if !root::is_root() {
-            let supplies = supplies.as_ref().map(serde_json::to_string).transpose()?;
-            let arguments = supplies.map(|text| OsString::from(format!("--supplies={text}")));
+            let artifacts = artifacts.as_ref().map(serde_json::to_string).transpose()?;
+            let arguments = artifacts.map(|text| OsString::from(format!("--supplies={text}")));
             let error = as_root(arguments.into_iter().chain(env::args_os().skip(1)))?.exec();
             return Err(error).context("cannot start sudo");
         }
-        // sudo keeps a stricter mask of the user, who then could not read the cluster's options.
+        // sudo inherits the user's umask. A strict umask would keep the user from reading the cluster's
+        // options.
         umask(Mode::WGRP | Mode::WOTH);
     }
-    carry_out(verb, || supplies.expect("`Verb::supplies` has gathered them"))
+    carry_out(verb, || artifacts.expect("the artifacts were prepared above"))
 }
 
-/// This program with these arguments, as root.
+/// Returns a command that runs the current executable as root with the given arguments.
 fn as_root(arguments: impl IntoIterator<Item = OsString>) -> Result<Command> {
-    let mut command = Command::new(env::current_exe().context("cannot find this program's own file")?);
+    let mut command =
+        Command::new(env::current_exe().context("cannot determine the path of the current executable")?);
     command.args(arguments);
     Ok(root::elevated(command))
 }
 
 impl Verb {
-    /// Why the command runs as root; `None` if it runs as the user.
+    /// Returns the reason why this command requires root, or `None` if it does not.
     fn purpose_of_root(&self) -> Result<Option<&'static str>> {
         Ok(match self {
             Self::Up(_) | Self::SelfTest { .. } => {
@@ -275,11 +278,13 @@ impl Verb {
         )
     }
 
-    /// Downloads and compiles what the command needs, before it becomes root.
+    /// Prepares the binaries and images that this command needs, or returns `None` if it needs none.
+    ///
+    /// This runs before the process re-executes itself as root.
     fn supplies(&self) -> Result<Option<Supplies>> {
         match self {
             Self::Up(start) => Cluster::supplies(start.options()),
-            Self::Metrics => Supplies::of(Cluster::running()?.programs)?.with_metrics_server(),
+            Self::Metrics => Supplies::of(Cluster::running()?.binaries)?.with_metrics_server(),
             Self::SelfTest { .. } => Supplies::gather(Release::default())?.with_metrics_server(),
             _ => return Ok(None),
         }
@@ -287,9 +292,9 @@ impl Verb {
     }
 }
 
-fn carry_out(verb: Verb, supplies: impl FnOnce() -> Supplies) -> Result<()> {
+fn carry_out(verb: Verb, artifacts: impl FnOnce() -> Supplies) -> Result<()> {
     match verb {
-        Verb::Up(start) => up(start.options(), &supplies()),
+        Verb::Up(start) => up(start.options(), &artifacts()),
         Verb::Down if !root::is_root() => Ok(()),
         Verb::Down => Cluster::stop(),
         Verb::Status => {
@@ -316,7 +321,7 @@ fn carry_out(verb: Verb, supplies: impl FnOnce() -> Supplies) -> Result<()> {
         Verb::ApiServer { action: ApiServerAction::Start } => Cluster::running()?.start_api_server(),
         Verb::Build { kubernetes, metrics_server: false } => Supplies::gather(kubernetes).map(drop),
         Verb::Build { kubernetes, .. } => Supplies::gather(kubernetes)?.with_metrics_server().map(drop),
-        Verb::Metrics => Cluster::running()?.add(&supplies()),
+        Verb::Metrics => Cluster::running()?.add(&artifacts()),
         Verb::Go => {
             println!("{}", programs::ensure_go()?.display());
             Ok(())
@@ -324,9 +329,9 @@ fn carry_out(verb: Verb, supplies: impl FnOnce() -> Supplies) -> Result<()> {
         Verb::Conda { program, package } => programs::from_conda_forge(&program, &package).map(print_path),
         Verb::Debian { program, packages } => programs::from_debian(&program, &packages).map(print_path),
         Verb::Env => print_environment(),
-        Verb::SelfTest { nodes } => self_test::run(nodes, supplies()),
+        Verb::SelfTest { nodes } => self_test::run(nodes, artifacts()),
         Verb::NodeAgent { node, kubeconfig } => {
-            // There is one agent per node, and a second thread would only cost memory.
+            // Every node runs an agent, so use a single thread to save memory.
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(agent::run(&node, &kubeconfig))
         }
@@ -341,9 +346,9 @@ fn print_path(path: Option<PathBuf>) {
     }
 }
 
-fn up(options: Options, supplies: &Supplies) -> Result<()> {
+fn up(options: Options, artifacts: &Supplies) -> Result<()> {
     let started = Instant::now();
-    let cluster = Cluster::start(options, supplies)?;
+    let cluster = Cluster::start(options, artifacts)?;
     info!("the cluster became ready after {:.1} s", started.elapsed().as_secs_f32());
     println!(
         "Kubernetes is running with {} node(s); kubeconfig: {}\n\
@@ -369,14 +374,15 @@ fn print_environment() -> Result<()> {
     let cluster = Cluster::running()?;
     if let Err(error) = File::open(kubeconfig()) {
         bail!(
-            "cannot read {}: {error}. It belongs to the user who started the cluster. To take it over: devcluster up",
+            "cannot read {}: {error}. It belongs to the user who started the cluster. To take ownership, run: devcluster up",
             kubeconfig().display()
         );
     }
     println!("export KUBECONFIG='{}'", kubeconfig().display());
-    // kubectl finds the plugins that were built beside this program. They come last, so that they hide nothing.
-    let beside = env::current_exe()?.with_file_name("");
-    println!("export PATH='{}':\"$PATH\":'{}'", cluster.path().display(), beside.display());
+    // Add this executable's directory so that kubectl finds the plugins built alongside it. The directory
+    // comes last in PATH so that it does not shadow other commands.
+    let plugin_dir = env::current_exe()?.with_file_name("");
+    println!("export PATH='{}':\"$PATH\":'{}'", cluster.path().display(), plugin_dir.display());
     Ok(())
 }
 

@@ -1,5 +1,5 @@
-//! The machine of the control plane: etcd, API server, controller-manager and scheduler, with their
-//! certificates.
+//! Configuration and certificates of the control plane: etcd, the API server, the controller manager and the
+//! scheduler.
 
 use std::fs::{self, DirBuilder};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -21,7 +21,7 @@ pub(crate) const API_SERVER: &str = "kube-apiserver";
 pub(crate) const CONTROLLER_MANAGER: &str = "kube-controller-manager";
 const ETCD: &str = "http://127.0.0.1:2379";
 
-/// Creates the missing certificates and kubeconfigs of the control plane.
+/// Creates the control plane's certificates and kubeconfigs. Existing certificates are kept.
 pub(crate) fn ensure_credentials() -> Result<()> {
     fs::create_dir_all(pki_dir())?;
     let ca = Authority::ensure("ca")?;
@@ -50,16 +50,16 @@ pub(crate) fn ensure_credentials() -> Result<()> {
         ca.issue(name, &Subject { common_name: user, ..Subject::default() })?;
         write_kubeconfig(&pki_dir().join(format!("{name}.kubeconfig")), name)?;
     }
-    // A client with a certificate of this authority can impersonate any user, so the authority
-    // issues only this one.
+    // Any client certificate from this CA can impersonate any user, so the CA issues only this certificate.
     Authority::ensure("front-proxy-ca")?
         .issue("front-proxy", &Subject { common_name: "front-proxy-client", ..Subject::default() })?;
     ensure_token_keys()?;
     write_admin_kubeconfig()
 }
 
-/// The administrator of the cluster can become root on this host. Thus only root and the user who started the
-/// cluster through sudo can read the key.
+/// Writes the administrator's kubeconfig, readable only by root and the user who started the cluster.
+///
+/// Access is restricted because a cluster administrator can gain root on the host.
 fn write_admin_kubeconfig() -> Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(admin_dir())?;
     remove_if_there(&kubeconfig())?;
@@ -68,36 +68,36 @@ fn write_admin_kubeconfig() -> Result<()> {
     let (user, group) = host::root::sudo_user().unwrap_or((directory.uid(), directory.gid()));
     for path in [kubeconfig(), admin_dir()] {
         lchown(&path, Some(user), Some(group))
-            .with_context(|| format!("cannot give {} to user {user}", path.display()))?;
+            .with_context(|| format!("cannot change the owner of {} to user {user}", path.display()))?;
     }
     Ok(())
 }
 
-pub(crate) fn spec(programs: &Programs, options: Options) -> MachineSpec {
+pub(crate) fn spec(binaries: &Programs, options: Options) -> MachineSpec {
     let api = Endpoint::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, API_PORT)));
     MachineSpec {
         daemons: vec![
-            daemon(programs, "etcd", None, etcd()),
+            daemon(binaries, "etcd", None, etcd()),
             daemon(
-                programs,
+                binaries,
                 API_SERVER,
                 Some(Endpoint::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, 2379)))),
-                api_server(programs.kubernetes, options),
+                api_server(binaries.kubernetes, options),
             ),
-            daemon(programs, CONTROLLER_MANAGER, Some(api.clone()), controller_manager(options.timings)),
-            daemon(programs, "kube-scheduler", Some(api), scheduler()),
+            daemon(binaries, CONTROLLER_MANAGER, Some(api.clone()), controller_manager(options.timings)),
+            daemon(binaries, "kube-scheduler", Some(api), scheduler()),
         ],
-        ..MachineSpec::bare(CONTROL_PLANE, programs.root())
+        ..MachineSpec::bare(CONTROL_PLANE, binaries.root())
     }
 }
 
 pub(crate) fn daemon(
-    programs: &Programs,
+    binaries: &Programs,
     program: &str,
     after: Option<Endpoint>,
     args: Vec<String>,
 ) -> Daemon {
-    daemon_at(program, programs.inside(program), after, args)
+    daemon_at(program, binaries.inside(program), after, args)
 }
 
 pub(crate) fn daemon_at(name: &str, program: PathBuf, after: Option<Endpoint>, args: Vec<String>) -> Daemon {
@@ -119,7 +119,7 @@ fn etcd() -> Vec<String> {
         ("listen-peer-urls", "http://127.0.0.1:2380".to_owned()),
         ("log-level", "warn".to_owned()),
     ]);
-    // Without fsync only a power failure of the host loses data; a killed process does not.
+    // Without fsync, data is lost only if the host itself loses power. Killing the process loses nothing.
     args.push("--unsafe-no-fsync".to_owned());
     args
 }
@@ -142,7 +142,7 @@ fn api_server(kubernetes: Version, options: Options) -> Vec<String> {
         ("authorization-mode", "Node,RBAC".to_owned()),
         ("kubelet-client-certificate", file(crt("admin"))),
         ("kubelet-client-key", file(key("admin"))),
-        // The second is on in OpenShift.
+        // OpenShift enables `OwnerReferencesPermissionEnforcement`.
         ("enable-admission-plugins", "NodeRestriction,OwnerReferencesPermissionEnforcement".to_owned()),
         ("allow-privileged", "true".to_owned()),
         ("kubelet-preferred-address-types", "InternalIP".to_owned()),
@@ -157,7 +157,7 @@ fn api_server(kubernetes: Version, options: Options) -> Vec<String> {
         // directly.
         ("enable-aggregator-routing", "true".to_owned()),
     ]);
-    // Newer releases have them without being asked, and older ones do not have this version of them.
+    // Later releases enable MutatingAdmissionPolicy by default. Earlier releases do not have its v1beta1 API.
     if matches!(kubernetes.minor(), (1, 34..=35)) {
         args.push("--feature-gates=MutatingAdmissionPolicy=true".to_owned());
         args.push("--runtime-config=admissionregistration.k8s.io/v1beta1=true".to_owned());
@@ -178,7 +178,7 @@ fn controller_manager(timings: Timings) -> Vec<String> {
         ("cluster-signing-cert-file", file(crt("ca"))),
         ("cluster-signing-key-file", file(key("ca"))),
         ("use-service-account-credentials", "true".to_owned()),
-        // The address plan assigns a fixed pod network to each node.
+        // Each node has a fixed pod CIDR, which is derived from its index.
         ("allocate-node-cidrs", "false".to_owned()),
         ("leader-elect", "false".to_owned()),
     ]);

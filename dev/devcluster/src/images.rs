@@ -1,9 +1,7 @@
-//! Builds container images with one program in one layer, without a base image, a shell or a
-//! daemon.
+//! Builds single-layer container images from a binary, without a base image, a shell or a daemon.
 //!
-//! The archive is an OCI layout that also has Docker's `manifest.json`, so containerd, Docker,
-//! Podman and skopeo can read it. Builds are reproducible: equal inputs give equal bytes, and so
-//! equal tags.
+//! The archive is an OCI layout that also contains Docker's `manifest.json`, so containerd, Docker, Podman
+//! and skopeo can read it. Builds are reproducible: the same inputs produce the same bytes and the same tag.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -17,59 +15,60 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
-/// Prefix of every image's name. It contains a host, so the image is never looked up in a public
-/// registry.
+/// Prefix of every image name. The `localhost` registry prevents lookups in public registries.
 pub const PREFIX: &str = "localhost/chat/";
-/// Default user and group of the images.
+/// Default `uid:gid` that containers run as.
 pub const USER: &str = "65532:65532";
 
-/// The contents and the configuration of an image.
+/// Describes the contents and configuration of a container image to build.
 #[derive(Debug, Clone, Default)]
 pub struct ImageSpec {
-    /// Last part of the image's name: `chat-node` gives `localhost/chat/chat-node`.
+    /// Image name without the registry prefix. For example, `chat-node` becomes `localhost/chat/chat-node`.
     pub name: String,
-    /// With `None`, the tag is a hash of the content.
+    /// Image tag. Defaults to a hash of the image's content.
     pub tag: Option<String>,
-    /// The program; in the image it is `/NAME` and the entry point.
+    /// Host path of the entry point binary. It is copied to `/<name>` in the image.
     pub binary: PathBuf,
-    /// Arguments of the program.
+    /// Default arguments passed to the entry point.
     pub arguments: Vec<String>,
-    /// Whether to add the shared libraries that the program needs, from this host. Without them,
-    /// the program must be static.
+    /// Whether to copy the binary's shared libraries from the host into the image. If `false`, the binary
+    /// must be statically linked.
     pub with_libraries: bool,
-    /// Further files and programs: path in the image, and path on this host. All must be static if the
-    /// first program is.
+    /// Additional files to copy, as a map from the path in the image to the path on the host.
+    ///
+    /// If `binary` is statically linked, any executables in this map must be statically linked too.
     pub files: BTreeMap<String, PathBuf>,
-    /// Symbolic links: path in the image, and target.
+    /// Symbolic links to create, as a map from the path in the image to the link target.
     pub links: BTreeMap<String, String>,
-    /// `None` means [`USER`].
+    /// User that the container runs as. Defaults to [`DEFAULT_USER`].
     pub user: Option<String>,
-    /// Labels in addition to the title.
+    /// Image labels. The label `org.opencontainers.image.title` is added automatically.
     pub labels: BTreeMap<String, String>,
 }
 
-/// A built image on disk.
+/// A container image that is stored as an archive on disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
-    /// Full name for the `image` of a container, with `imagePullPolicy: Never` or `IfNotPresent`.
+    /// Full image reference (`name:tag`). Use it with `imagePullPolicy: Never` or `IfNotPresent`.
     pub reference: String,
     pub archive: PathBuf,
     pub bytes: u64,
 }
 
-/// Builds an image into `directory`.
+/// Builds a container image and writes its archive to `directory`.
 ///
 /// # Errors
-/// If a file cannot be read, the program is not static, or the directory cannot be written.
+/// Fails if an input file cannot be read or the archive cannot be written. Also fails if the binary is
+/// dynamically linked and `with_libraries` is not set.
 pub fn build(spec: &ImageSpec, directory: &Path) -> Result<Image> {
     let program = fs::read(&spec.binary)
-        .with_context(|| format!("cannot read the program {}", spec.binary.display()))?;
+        .with_context(|| format!("cannot read the binary {}", spec.binary.display()))?;
     let libraries = match is_static(&program, &spec.binary)? {
         true => Vec::new(),
         false if spec.with_libraries => libraries(&spec.binary)?,
         false => bail!(
-            "{} is not static, and the image has no shared libraries. Add those of this host with --with-libraries, \
-             or build the program with RUSTFLAGS=\"-C target-feature=+crt-static\" and an explicit --target",
+            "{} is not static, and the image has no shared libraries. Copy them from this host with --with-libraries, \
+             or build the binary with RUSTFLAGS=\"-C target-feature=+crt-static\" and an explicit --target",
             spec.binary.display()
         ),
     };
@@ -150,7 +149,7 @@ fn write_archive(
     Ok(bytes)
 }
 
-/// The image's only layer as a tar archive, without timestamps or owners of the build.
+/// Builds the image's only layer as a tar archive. Timestamps and owners are zeroed for reproducibility.
 fn layer(spec: &ImageSpec, program: &[u8], libraries: &[PathBuf]) -> Result<Vec<u8>> {
     if spec.name.is_empty()
         || !spec.name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
@@ -165,14 +164,14 @@ fn layer(spec: &ImageSpec, program: &[u8], libraries: &[PathBuf]) -> Result<Vec<
     for library in libraries {
         let bytes = fs::read(library).with_context(|| format!("cannot read {}", library.display()))?;
         let inside = library.strip_prefix("/").unwrap_or(library).display().to_string();
-        // The dynamic loader is among them and must be executable.
+        // The libraries include the dynamic loader, which must be executable.
         append_file(&mut tar, &inside, &bytes, 0o755)?;
     }
     for (inside, source) in &spec.files {
         let cannot_read = || format!("cannot read {}", source.display());
         let bytes = fs::read(source).with_context(cannot_read)?;
-        let is_program = fs::metadata(source).with_context(cannot_read)?.permissions().mode() & 0o111 != 0;
-        let mode = if is_program { 0o755 } else { 0o644 };
+        let is_executable = fs::metadata(source).with_context(cannot_read)?.permissions().mode() & 0o111 != 0;
+        let mode = if is_executable { 0o755 } else { 0o644 };
         append_file(&mut tar, inside.trim_start_matches('/'), &bytes, mode)?;
     }
     for (inside, target) in &spec.links {
@@ -182,7 +181,7 @@ fn layer(spec: &ImageSpec, program: &[u8], libraries: &[PathBuf]) -> Result<Vec<
     Ok(tar.into_inner()?)
 }
 
-/// Paths of the shared libraries that a program needs, including the dynamic loader.
+/// Returns the paths of the shared libraries that a binary needs, including the dynamic loader.
 fn libraries(binary: &Path) -> Result<Vec<PathBuf>> {
     let output = std::process::Command::new("ldd").arg(binary).output().context("cannot run ldd")?;
     if !output.status.success() {
@@ -190,8 +189,8 @@ fn libraries(binary: &Path) -> Result<Vec<PathBuf>> {
     }
     let text = String::from_utf8_lossy(&output.stdout);
     let found = |line: &str| {
-        let place = line.split("=>").last()?.split_whitespace().next()?;
-        place.starts_with('/').then(|| PathBuf::from(place))
+        let path = line.split("=>").last()?.split_whitespace().next()?;
+        path.starts_with('/').then(|| PathBuf::from(path))
     };
     Ok(text.lines().filter_map(found).collect())
 }
@@ -228,7 +227,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Architecture of a Linux program, as image formats name it; `None` for one without a name here.
+/// Returns the OCI architecture name of an ELF binary, or `None` if it is neither amd64 nor arm64.
 pub fn architecture(program: &[u8]) -> Option<&'static str> {
     match program.get(0x12..0x14)? {
         _ if !program.starts_with(b"\x7fELF") => None,
@@ -238,8 +237,10 @@ pub fn architecture(program: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// Whether a program needs no dynamic loader. If the loader is missing in an image, the program
-/// fails with the misleading error "no such file or directory".
+/// Returns whether an ELF binary is statically linked, which means that it needs no dynamic loader.
+///
+/// In an image without the loader, a dynamically linked binary fails with the misleading error "no such file
+/// or directory".
 fn is_static(program: &[u8], path: &Path) -> Result<bool> {
     let word = |at: usize, size: usize| {
         let bytes = program.get(at..at + size)?;
@@ -248,10 +249,10 @@ fn is_static(program: &[u8], path: &Path) -> Result<bool> {
     let headers = || Some((word(0x20, 8)?, word(0x36, 2)?, word(0x38, 2)?));
     let little_endian_64 = program.starts_with(b"\x7fELF\x02\x01");
     let (true, Some((offset, size, count))) = (little_endian_64, headers()) else {
-        bail!("{} is not a 64-bit Linux program", path.display());
+        bail!("{} is not a 64-bit Linux binary", path.display());
     };
-    const INTERPRETER: usize = 3;
-    Ok((0..count).all(|index| word(offset + index * size, 4) != Some(INTERPRETER)))
+    const PT_INTERP: usize = 3;
+    Ok((0..count).all(|index| word(offset + index * size, 4) != Some(PT_INTERP)))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! The address families of a cluster, and the addresses of its pods, Services and Kubernetes nodes.
+//! The cluster's IP families, and the addresses of its pods, Services and Kubernetes nodes.
 //!
-//! The machines always reach the API server over IPv4; no pod sees that.
+//! Machines always connect to the API server over IPv4. This is not visible to pods.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::layout::{CONTROL_PLANE_NUMBER, HOST_NUMBER, node_number};
 
-/// The address families of pods, Services and Kubernetes nodes.
+/// The IP family that pods, Services and Kubernetes nodes use.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 pub enum IpFamily {
     #[default]
     Ipv4,
     Ipv6,
-    /// Both; Services have IPv4 addresses unless they ask for others.
+    /// Dual-stack. Services get IPv4 addresses unless they request otherwise.
     Dual,
 }
 
@@ -24,7 +24,7 @@ impl IpFamily {
         self != Self::Ipv4
     }
 
-    /// Returns the value of each family that the cluster has, the main one first.
+    /// Returns `ipv4`, `ipv6` or both, depending on which families are enabled. IPv4 comes first.
     fn each<T>(self, ipv4: T, ipv6: T) -> Vec<T> {
         match self {
             Self::Ipv4 => vec![ipv4],
@@ -33,12 +33,12 @@ impl IpFamily {
         }
     }
 
-    /// The networks of the pods of all Kubernetes nodes.
+    /// Returns the cluster-wide pod CIDRs, one per enabled IP family.
     pub(crate) fn pod_networks(self) -> Vec<&'static str> {
         self.each("10.244.0.0/16", "fd89:244::/32")
     }
 
-    /// The networks of the pods of one Kubernetes node.
+    /// Returns the pod CIDRs of a Kubernetes node, one per enabled IP family.
     pub(crate) fn pod_networks_of(self, index: usize) -> Vec<String> {
         self.each(format!("10.244.{index}.0/24"), format!("fd89:244:{index:x}::/64"))
     }
@@ -47,12 +47,12 @@ impl IpFamily {
         self.each("10.96.0.0/16", "fd89:96::/112")
     }
 
-    /// The destinations that mean every address.
+    /// Returns the default route destinations (`0.0.0.0/0`, `::/0`) of the enabled IP families.
     pub(crate) fn everywhere(self) -> Vec<&'static str> {
         self.each("0.0.0.0/0", "::/0")
     }
 
-    /// The address on which a server listens to all addresses of its machine.
+    /// Returns the wildcard address for listening on all interfaces.
     pub(crate) fn any_address(self) -> IpAddr {
         if self.has_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
     }
@@ -62,29 +62,31 @@ impl IpFamily {
             [0]
     }
 
-    /// Addresses of the Service `kubernetes`, whichever family it has.
+    /// Returns the IPv4 and IPv6 cluster IPs of the `kubernetes` Service.
     pub(crate) fn kubernetes_services() -> [IpAddr; 2] {
         [Ipv4Addr::new(10, 96, 0, 1).into(), Ipv6Addr::new(0xfd89, 0x96, 0, 0, 0, 0, 0, 1).into()]
     }
 
-    /// Addresses of a machine on the cluster's network.
+    /// Returns a machine's IP addresses, one per enabled family. `host_number` is the host part of each
+    /// address.
     pub(crate) fn machine_addresses(self, number: u8) -> Vec<IpAddr> {
         self.each(ipv4_address(number).into(), ipv6_address(number).into())
     }
 
-    /// Addresses of a Kubernetes node, the main one first.
+    /// Returns the IP addresses of a Kubernetes node, with the primary address first.
     #[must_use]
     pub fn node_addresses(self, index: usize) -> Vec<IpAddr> {
         self.machine_addresses(node_number(index))
     }
 
-    /// The address that the API server publishes for itself.
+    /// Returns the address that the API server advertises.
     pub(crate) fn api_server(self) -> IpAddr {
         self.machine_addresses(CONTROL_PLANE_NUMBER)[0]
     }
 
-    /// Routes through a machine, as arguments of `ip route add`: the networks of this family that lie
-    /// behind it.
+    /// Returns the `ip route add` arguments that route each of `networks` through a gateway.
+    ///
+    /// `gateway` is the host part of the gateway's IP address.
     pub(crate) fn routes(networks: &[impl AsRef<str>], via: u8) -> Vec<String> {
         let route = |network: &str| {
             if network.contains(':') {
@@ -96,11 +98,13 @@ impl IpFamily {
         networks.iter().map(|network| route(network.as_ref())).collect()
     }
 
-    /// Addresses of a machine's link, as arguments of `ip addr add`. Every machine has an IPv4 address.
+    /// Returns the `ip addr add` arguments for a machine's network interface.
+    ///
+    /// An IPv4 address is always included, even in an IPv6 cluster.
     pub(crate) fn link_addresses(self, number: u8) -> Vec<String> {
         let mut addresses = vec![format!("{}/24", ipv4_address(number))];
         if self.has_ipv6() {
-            // Nobody else has the address, so the kernel need not look for duplicates for a second.
+            // The address is known to be unique, so skip duplicate address detection, which takes a second.
             addresses.push(format!("{}/64 nodad", ipv6_address(number)));
         }
         addresses
@@ -115,13 +119,13 @@ const fn ipv6_address(number: u8) -> Ipv6Addr {
     Ipv6Addr::new(0xfd89, 0, 0, 0, 0, 0, 0, number as u16)
 }
 
-/// Default routes of a machine.
+/// Returns the `ip route add` arguments for a machine's default routes, which go through the host.
 pub(crate) fn default_routes(family: IpFamily) -> Vec<String> {
     let everywhere = if family.has_ipv6() { &["0.0.0.0/0", "::/0"][..] } else { &["0.0.0.0/0"] };
     IpFamily::routes(everywhere, HOST_NUMBER)
 }
 
-/// Joins addresses or networks as the options of Kubernetes expect them.
+/// Joins values with commas, which is the list format of Kubernetes command-line flags.
 pub(crate) fn join(values: impl IntoIterator<Item = impl ToString>) -> String {
     values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(",")
 }

@@ -8,24 +8,26 @@ use anyhow::{Result, bail};
 
 use crate::ip_family::ipv4_address;
 
-/// Directory with all files of the running cluster; `down` removes it.
+/// Directory that contains all files of the running cluster. `devcluster down` removes it.
 pub const STATE: &str = "/var/lib/chatroom-devcluster";
-/// Lock file of the commands that change the cluster. It is outside of [`STATE`], since `down`
-/// removes that directory while it holds the lock.
+/// Path of the lock file that serializes changes to the cluster.
+///
+/// It is outside of [`STATE_DIR`] because `devcluster down` removes that directory while holding the lock.
 pub(crate) const LOCK: &str = "/run/chatroom-devcluster.lock";
-/// Name of the cgroup, in every hierarchy, that contains all processes of the cluster.
+/// Name of the parent cgroup of all cluster processes. The same name is used in every hierarchy.
 pub(crate) const CGROUP: &str = "chatroom-devcluster";
-/// Name of the host's network interface in the cluster's network.
+/// Name of the network interface that connects the host to the cluster network.
 pub(crate) const HOST_LINK: &str = "chat-devcluster";
-/// Maximum number of Kubernetes nodes; the limit keeps the address plan simple.
+/// Maximum number of Kubernetes nodes. The limit keeps IP address assignment simple.
 pub const MAX_NODES: usize = 32;
 
-/// Last part of the addresses of the host, the control plane and the Kubernetes nodes.
+/// Last octet of the host's IP address on the cluster network.
 pub(crate) const HOST_NUMBER: u8 = 1;
 pub(crate) const CONTROL_PLANE_NUMBER: u8 = 2;
 pub(crate) const CONTROL_PLANE_ADDRESS: Ipv4Addr = ipv4_address(CONTROL_PLANE_NUMBER);
 pub(crate) const API_PORT: u16 = 6443;
 
+/// Name of the machine that contains the cluster's network bridge.
 pub(crate) const LAN: &str = "lan";
 pub(crate) const CONTROL_PLANE: &str = "control-plane";
 
@@ -45,8 +47,9 @@ pub(crate) fn machine_dir(machine: &str) -> PathBuf {
     state().join("machines").join(machine)
 }
 
-/// The copy of this program that the machines run, so that a rebuild does not affect a running
-/// cluster.
+/// Returns the path of the cluster's own copy of the `devcluster` binary.
+///
+/// The cluster runs a copy so that rebuilding `devcluster` does not affect it.
 pub(crate) fn own_program() -> PathBuf {
     state().join("bin/devcluster")
 }
@@ -55,21 +58,24 @@ pub(crate) fn pki_dir() -> PathBuf {
     state().join("pki")
 }
 
-/// Directory of the user who started the cluster. kubectl creates a lock file beside a kubeconfig that it changes.
+/// Returns the directory that contains the administrator's kubeconfig.
+///
+/// The user who started the cluster owns the directory, because kubectl creates a lock file there when it
+/// edits the kubeconfig.
 pub(crate) fn admin_dir() -> PathBuf {
     state().join("admin")
 }
 
-/// The administrator's kubeconfig, with the certificates embedded.
+/// Returns the path of the administrator's kubeconfig, which has its certificates embedded.
 #[must_use]
 pub fn kubeconfig() -> PathBuf {
     admin_dir().join("kubeconfig")
 }
 
-/// Cache directory for built programs and images.
+/// Returns the directory in which binaries and images are cached.
 ///
 /// # Errors
-/// If neither `XDG_CACHE_HOME` nor `HOME` is set.
+/// Fails if neither `XDG_CACHE_HOME` nor `HOME` is set.
 pub fn cache() -> Result<PathBuf> {
     let base = match (env::var_os("XDG_CACHE_HOME"), env::var_os("HOME")) {
         (Some(dir), _) if Path::new(&dir).is_absolute() => PathBuf::from(dir),

@@ -7,17 +7,20 @@
 //! # fn main() -> anyhow::Result<()> {
 //! let options =
 //!     Options { nodes: 3, timings: Timings::Tuned, release: Release::Prebuilt, ip_family: IpFamily::Ipv4 };
-//! let cluster = Cluster::start(options, &Cluster::supplies(options)?)?;
-//! cluster.cut(1)?;
-//! cluster.heal(1)?;
+//! let cluster = Cluster::start(options, &Cluster::prepare_artifacts(options)?)?;
+//! cluster.disconnect_node(1)?;
+//! cluster.reconnect_node(1)?;
 //! Cluster::stop()
 //! # }
 //! ```
 //!
+//! The control plane, each Kubernetes node and the network bridge run in separate *machines*. A machine is a
+//! simulated host that consists of Linux namespaces and cgroups.
+//!
 //! - Commands: `command.rs`, `cluster.rs`, `status.rs`, `self_test.rs`.
-//! - What it runs: `programs.rs`, `images.rs`, `supplies.rs`, `addons.rs`.
+//! - Binaries and images: `binaries.rs`, `images.rs`, `artifacts.rs`, `addons.rs`.
 //! - Machines: `machine.rs`, `cgroup.rs`, `network.rs`, `control_plane.rs`, `node.rs`, `pki.rs`.
-//! - In place of add-ons: `agent.rs`, with `policy.rs` and `volumes.rs`.
+//! - NetworkPolicy enforcement and volume provisioning: `agent.rs`, `policy.rs`, `volumes.rs`.
 
 mod addons;
 mod agent;

@@ -11,17 +11,18 @@ use tracing::info;
 
 use crate::layout::LOCK;
 
-/// The holder may be compiling Kubernetes, or waiting for a slow cluster.
+/// Maximum time to wait for a lock. It is long because the holder may be compiling Kubernetes or waiting for
+/// a slow cluster.
 const DEADLINE: Duration = Duration::from_secs(90 * 60);
 
-/// Holds the lock until it is dropped. The kernel releases it when the process ends in any way.
+/// An exclusive file lock that is released on drop. The kernel also releases it if the process dies.
 #[derive(Debug)]
 pub(crate) struct Lock {
     _file: File,
 }
 
 impl Lock {
-    /// Locks the cluster, which only root can do.
+    /// Acquires the cluster-wide lock, blocking until it is available. Requires root.
     pub(crate) fn acquire() -> Result<Self> {
         Self::at(Path::new(LOCK))
     }
@@ -34,13 +35,13 @@ impl Lock {
             let file = File::options().create(true).append(true).open(path);
             let file = file.with_context(|| format!("cannot open {name}"))?;
             match file.try_lock() {
-                // The previous holder may have removed the file; then the lock on it is worthless.
+                // The previous holder may have removed the file. A lock on a removed file excludes no one.
                 Ok(()) if same_file(&file, path) => return Ok(Self { _file: file }),
                 Ok(()) | Err(TryLockError::WouldBlock) => {}
                 Err(TryLockError::Error(error)) => return Err(error).context(format!("cannot lock {name}")),
             }
             if !logged {
-                info!("another devcluster command holds {name}; waiting until it ends");
+                info!("another devcluster command holds {name}; waiting for it to finish");
                 logged = true;
             }
             if started.elapsed() > DEADLINE {
@@ -53,7 +54,7 @@ impl Lock {
         }
     }
 
-    /// Releases the lock of the cluster and removes its file.
+    /// Removes the cluster's lock file and releases the lock.
     pub(crate) fn remove(self) -> Result<()> {
         fs::remove_file(LOCK).with_context(|| format!("cannot remove {LOCK}"))
     }

@@ -1,8 +1,8 @@
-//! A machine: network, mount and PID namespaces, with an init process that keeps its daemons
-//! running.
+//! Simulated machines. A machine consists of network, mount and PID namespaces, and an init process that
+//! supervises its daemons.
 //!
-//! Its mounts and its network are removed with its namespaces when its processes end, in whatever
-//! way. Only its directory and its empty cgroups remain.
+//! When a machine's processes exit for any reason, the kernel removes its namespaces, including the mounts
+//! and network interfaces. Only the machine's directory and its empty cgroups remain.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -21,30 +21,34 @@ use crate::wait::Wait;
 
 pub(crate) mod init;
 
-/// Path of the program cache inside a machine, whose own `/run` and `/var/lib` hide those of the
-/// host.
+/// Mount point of the binary cache inside a machine.
+///
+/// The cache is mounted separately because a machine cannot see the host's `/run` and `/var/lib`.
 pub(crate) const TOOLS_MOUNT: &str = "/run/devcluster-tools";
 
-/// The configuration of a machine. A running machine is restarted if its spec changes.
+/// Configuration of a simulated machine. A running machine is restarted if its spec changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MachineSpec {
     pub name: String,
-    /// The host's program cache, mounted at [`TOOLS_MOUNT`].
+    /// Host directory with the cached binaries. It is mounted at [`BINARY_CACHE_MOUNT`] inside the machine.
+    #[serde(rename = "tools")]
     pub tools: PathBuf,
-    /// Directories of this machine that are mounted over those of the system: `(inside, source)`.
+    /// Directories to bind-mount into the machine, as `(mount point, host directory)` pairs.
     pub mounts: Vec<(PathBuf, PathBuf)>,
-    /// Host-wide kernel settings that daemons check and would change. They see these values
-    /// instead, and the host's stay as they are.
+    /// Fake values for host-wide sysctls, by name.
+    ///
+    /// Daemons see these values instead of the real ones, which keeps them from changing the host's settings.
+    #[serde(rename = "pretended_sysctls")]
     pub pretended_sysctls: BTreeMap<String, String>,
-    /// Kernel settings of this machine's network namespace.
+    /// Sysctls to set in the machine's network namespace.
     pub sysctls: BTreeMap<String, String>,
-    /// Contents of the daemons' configuration files, by path in the machine's directory.
+    /// Contents of the daemons' configuration files, keyed by path relative to the machine's directory.
     pub files: BTreeMap<PathBuf, String>,
     pub daemons: Vec<Daemon>,
 }
 
 impl MachineSpec {
-    /// A machine with a network namespace but no daemons.
+    /// Creates a spec for a machine that has no daemons, mounts or configuration files.
     pub(crate) fn bare(name: &str, tools: &Path) -> Self {
         Self {
             name: name.to_owned(),
@@ -64,7 +68,9 @@ pub(crate) struct Daemon {
     pub program: PathBuf,
     pub args: Vec<String>,
     pub env: BTreeMap<String, String>,
-    /// The daemon starts once this endpoint accepts connections.
+    /// Endpoint that must accept connections before the daemon is started. If `None`, the daemon starts
+    /// immediately.
+    #[serde(rename = "after")]
     pub after: Option<Endpoint>,
 }
 
@@ -74,8 +80,8 @@ pub(crate) enum Endpoint {
     Tcp(SocketAddr),
 }
 
-/// Paths of the files in a machine's directory through which the machine and the commands
-/// communicate.
+/// Paths of a machine's control and log files. `devcluster` commands use these files to communicate with the
+/// machine's init process.
 #[derive(Debug, Clone)]
 pub(crate) struct MachineFiles {
     pub dir: PathBuf,
@@ -90,23 +96,27 @@ impl MachineFiles {
         self.dir.join("machine.json")
     }
 
-    /// Contains the process id, as seen by the host, of the process that holds the machine's
+    /// Returns the path of the PID file, which contains the host PID of the process that owns the machine's
     /// namespaces.
     pub(crate) fn pid(&self) -> PathBuf {
         self.dir.join("pid")
     }
 
-    /// Created by the init process once its mounts are set up.
+    /// Returns the path of the marker file that the init process creates after setting up the mounts.
     pub(crate) fn mounted(&self) -> PathBuf {
         self.dir.join("mounted")
     }
 
-    /// Created from outside once the network is set up; then the daemons start.
+    /// Returns the path of the marker file that signals that the machine's network is set up.
+    ///
+    /// The init process waits for this file before it starts the daemons.
     pub(crate) fn connected(&self) -> PathBuf {
         self.dir.join("connected")
     }
 
-    /// While this file exists, the daemon is killed and not restarted.
+    /// Returns the path of the marker file that disables a daemon.
+    ///
+    /// While the file exists, the init process kills the daemon and does not restart it.
     pub(crate) fn hold(&self, daemon: &str) -> PathBuf {
         self.dir.join("hold").join(daemon)
     }
@@ -115,7 +125,7 @@ impl MachineFiles {
         self.dir.join("log").join(format!("{daemon}.log"))
     }
 
-    /// Has a line for each time that the daemon ended by itself, or could not be started.
+    /// Returns the path of a daemon's exit log, which has one line per unexpected exit or failed start.
     pub(crate) fn exits(&self, daemon: &str) -> PathBuf {
         self.log(daemon).with_extension("exits")
     }
@@ -126,22 +136,23 @@ impl MachineFiles {
     }
 }
 
-/// Process id of the process that holds the machine's namespaces; `None` if the machine is not
+/// Returns the PID of the process that owns the machine's namespaces, or `None` if the machine is not
 /// running.
 pub(crate) fn running(cgroups: &Cgroups, machine: &str) -> Option<i32> {
     let pid: i32 = fs::read_to_string(MachineFiles::of(machine).pid()).ok()?.trim().parse().ok()?;
-    // Another process that has the same id by now is not in the machine's cgroup.
+    // Guard against PID reuse: an unrelated process is not in the machine's cgroup.
     cgroups.processes(machine).contains(&pid).then_some(pid)
 }
 
-/// Whether the machine was started with exactly this spec.
+/// Returns whether the machine was last started with exactly this spec.
 pub(crate) fn runs_spec(spec: &MachineSpec) -> bool {
     let text = fs::read_to_string(MachineFiles::of(&spec.name).spec()).unwrap_or_default();
     serde_json::from_str::<MachineSpec>(&text).is_ok_and(|old| old == *spec)
 }
 
-/// Creates the machine's namespaces; returns the id of the process that holds them. Its daemons
-/// start only after [`release`].
+/// Creates a machine's namespaces and returns the PID of the process that owns them.
+///
+/// The machine's daemons do not start until [`finish_boot`] is called.
 pub(crate) fn boot(program: &Path, cgroups: &Cgroups, spec: &MachineSpec) -> Result<i32> {
     let files = MachineFiles::of(&spec.name);
     // Remove what a crash may have left of this machine.
@@ -162,7 +173,7 @@ pub(crate) fn boot(program: &Path, cgroups: &Cgroups, spec: &MachineSpec) -> Res
     }
     fs::write(files.spec(), serde_json::to_string_pretty(spec)?)?;
     let log = File::options().create(true).append(true).open(files.log("machine"))?;
-    // In a session of its own, the machine keeps running when the command and its terminal end.
+    // A separate session keeps the machine running after this command exits or its terminal closes.
     let status = Command::new("setsid")
         .arg("--fork")
         .arg(program)
@@ -174,7 +185,7 @@ pub(crate) fn boot(program: &Path, cgroups: &Cgroups, spec: &MachineSpec) -> Res
         .status()
         .context("cannot start setsid")?;
     if !status.success() {
-        bail!("cannot start the machine {}: setsid ended with {status}", spec.name);
+        bail!("cannot start the machine {}: setsid failed with {status}", spec.name);
     }
     Wait::on(cgroups, vec![spec.name.clone()], &[]).until(&format!("the machine {}", spec.name), || {
         if files.mounted().exists() {
@@ -184,26 +195,28 @@ pub(crate) fn boot(program: &Path, cgroups: &Cgroups, spec: &MachineSpec) -> Res
     })?;
     running(cgroups, &spec.name).with_context(|| {
         format!(
-            "the machine {} ended during its start; see its log {}",
+            "the machine {} stopped while booting; see its log {}",
             spec.name,
             files.log("machine").display()
         )
     })
 }
 
-/// Kills all processes of a machine at once.
+/// Kills all of a machine's processes and removes its cgroups.
 pub(crate) fn power_off(cgroups: &Cgroups, machine: &str) -> Result<()> {
-    // Without this file, waits do not take the end for a crash.
+    // Remove the PID file first, so that concurrent waits do not mistake the shutdown for a crash.
     remove_if_there(&MachineFiles::of(machine).pid())?;
     cgroups.destroy(machine)
 }
 
-/// Allows the machine's daemons to start. A machine that is never released ends by itself, also one without daemons.
+/// Tells the machine's init process that the network is ready and the daemons may start.
+///
+/// This must be called even for a machine without daemons. Otherwise, the init process times out and exits.
 pub(crate) fn release(machine: &str) -> Result<()> {
     Ok(fs::write(MachineFiles::of(machine).connected(), "")?)
 }
 
-/// Kills a daemon, as a crash would, and keeps it from restarting until [`unhold`].
+/// Kills a daemon to simulate a crash, and prevents it from restarting until [`enable_daemon`] is called.
 pub(crate) fn hold(machine: &str, daemon: &str) -> Result<()> {
     Ok(fs::write(MachineFiles::of(machine).hold(daemon), "")?)
 }
@@ -212,14 +225,14 @@ pub(crate) fn unhold(machine: &str, daemon: &str) -> Result<()> {
     remove_if_there(&MachineFiles::of(machine).hold(daemon))
 }
 
-/// A command that runs a program of the host in the network namespace of a process.
+/// Returns a command that runs `program` in the network namespace of the process `pid`.
 pub(crate) fn in_network(pid: i32, program: &str) -> Command {
     let mut command = Command::new("nsenter");
     command.args([format!("--net=/proc/{pid}/ns/net"), "--".to_owned(), program.to_owned()]);
     command
 }
 
-/// The sum of the proportional set sizes of a machine's processes, in bytes.
+/// Returns a machine's memory usage in bytes, as the total proportional set size (PSS) of its processes.
 pub(crate) fn memory(cgroups: &Cgroups, machine: &str) -> u64 {
     let kib = cgroups.processes(machine).into_iter().filter_map(|pid| {
         let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).ok()?;
@@ -244,8 +257,10 @@ pub(crate) fn remove_if_there(path: &Path) -> Result<()> {
     }
 }
 
-/// Loads the kernel modules that the cluster needs. Errors are ignored: a module may be built in,
-/// and if it is missing, a later step fails.
+/// Loads the kernel modules that the cluster needs.
+///
+/// Errors are ignored because a module may be built into the kernel. If a module is really missing, a later
+/// step fails.
 pub(crate) fn load_kernel_modules() {
     for module in ["overlay", "bridge", "veth", "nf_tables", "nf_conntrack"] {
         drop(run(Command::new("modprobe").args(["--quiet", module]), SHORT));

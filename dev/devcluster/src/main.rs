@@ -1,4 +1,4 @@
-//! The `devcluster` binary; the library has the commands.
+//! Entry point of the `devcluster` binary. The commands are implemented in the library.
 
 use std::process::ExitCode;
 

@@ -1,5 +1,4 @@
-//! The cluster's network: a bridge in the `lan` machine, linked to every other machine and to the
-//! host.
+//! Sets up the cluster network. A bridge in the `lan` machine connects all other machines and the host.
 
 use std::process::Command;
 
@@ -12,14 +11,14 @@ use crate::machine::in_network;
 use crate::process::{SHORT, run, run_with_input};
 use crate::wait::Wait;
 
-/// Name of the host's link on the side of the bridge.
+/// Name of the bridge-side end of the host's veth pair.
 const HOST_PORT: &str = "host";
 
-/// Sets up the bridge, the host's link to it, and the host's routes to pods and services.
+/// Creates the bridge, connects the host to it, and adds the host's routes to pods and Services.
 pub(crate) fn connect_host(lan: i32, nodes: usize, family: IpFamily) -> Result<()> {
     ip_in(lan, "link set lo up\nlink add br0 type bridge\nlink set br0 up\n")?;
     refuse_foreign_network()?;
-    // The network namespace of an old link may not be removed completely yet.
+    // Retry, because the kernel may still be tearing down the network namespace of an old link.
     retry("the host's link", || {
         drop(ip(&format!("link del {HOST_LINK}\n")));
         ip(&format!("link add {HOST_LINK} type veth peer name {HOST_PORT} netns {lan}\n"))
@@ -29,8 +28,7 @@ pub(crate) fn connect_host(lan: i32, nodes: usize, family: IpFamily) -> Result<(
     route_host(nodes, family)
 }
 
-/// Sets the host's routes to the pods of every Kubernetes node, and to services through the first
-/// node.
+/// Adds the host's routes to each node's pod CIDRs. The Service CIDRs are routed through the first node.
 pub(crate) fn route_host(nodes: usize, family: IpFamily) -> Result<()> {
     let mut routes = IpFamily::routes(&family.service_networks(), node_number(0));
     for node in 0..nodes {
@@ -39,14 +37,14 @@ pub(crate) fn route_host(nodes: usize, family: IpFamily) -> Result<()> {
     ip(&routes.iter().map(|route| format!("route replace {route} dev {HOST_LINK}\n")).collect::<String>())
 }
 
-/// The commands that give a link the addresses of its machine and start it.
+/// Returns the `ip -batch` commands that assign a machine's addresses to `link` and bring the link up.
 fn link_up(link: &str, number: u8, family: IpFamily) -> String {
     let addresses = family.link_addresses(number).into_iter();
     let commands = addresses.map(|address| format!("addr add {address} dev {link}\n"));
     commands.chain([format!("link set {link} up\n")]).collect()
 }
 
-/// Links a machine to the bridge, and sets its addresses and its routes to the pods of other nodes.
+/// Connects a machine to the bridge, assigns its addresses, and adds routes to the pods of other nodes.
 pub(crate) fn connect(lan: i32, machine: &str, pid: i32, number: u8, family: IpFamily) -> Result<()> {
     retry(&format!("the link of {machine}"), || {
         drop(ip_in(lan, &format!("link del {machine}\n")));
@@ -54,12 +52,13 @@ pub(crate) fn connect(lan: i32, machine: &str, pid: i32, number: u8, family: IpF
     })?;
     ip_in(lan, &format!("link set {machine} master br0 up\n"))?;
     let mut routes = default_routes(family);
-    // With routes to nodes that do not exist yet, adding a node does not change the others.
+    // Also add routes to nodes that do not exist yet, so that adding a node needs no change to existing
+    // nodes.
     for node in 0..MAX_NODES {
         let networks = family.pod_networks_of(node);
         if node_number(node) == number {
-            // With the default route, the node would redirect the callers of an unused address to the host. For five
-            // minutes, they would not reach the next pod with that address.
+            // Without a blackhole route, the node would redirect traffic for an unused pod IP to the host.
+            // For five minutes, the sender could then not reach a new pod that gets this IP.
             routes.extend(networks.iter().map(|network| format!("blackhole {network}")));
         } else {
             routes.extend(IpFamily::routes(&networks, node_number(node)));
@@ -69,7 +68,7 @@ pub(crate) fn connect(lan: i32, machine: &str, pid: i32, number: u8, family: IpF
     ip_in(pid, &format!("link set lo up\n{}{routes}", link_up("eth0", number, family)))
 }
 
-/// Disconnects a machine from the bridge, or connects it again.
+/// Brings a machine's link to the bridge up or down.
 pub(crate) fn set_link(lan: i32, machine: &str, up: bool) -> Result<()> {
     ip_in(lan, &format!("link set {machine} {}\n", if up { "up" } else { "down" }))
 }
@@ -79,11 +78,13 @@ pub(crate) fn link_is_up(lan: i32, machine: &str) -> bool {
     shown.is_ok_and(|line| !line.trim().is_empty())
 }
 
-/// Removes the host's link. The kernel also removes it with the `lan` machine, but only seconds
-/// later.
+/// Removes the host's link to the cluster network.
+///
+/// The kernel also removes the link after the bridge's namespace is destroyed, but that takes several
+/// seconds.
 pub(crate) fn disconnect_host() -> Result<()> {
     if host_link_exists() {
-        // The kernel may remove it between the check and this call.
+        // Ignore errors: the kernel may remove the link between the check and this call.
         drop(ip(&format!("link del {HOST_LINK}\n")));
         if host_link_exists() {
             bail!("cannot remove the link {HOST_LINK}; remove it with: ip link del {HOST_LINK}");
@@ -96,7 +97,7 @@ pub(crate) fn host_link_exists() -> bool {
     run(Command::new("ip").args(["-o", "link", "show", "dev", HOST_LINK]), SHORT).is_ok()
 }
 
-/// Fails if another network on this host uses the cluster's addresses, which are fixed.
+/// Returns an error if a route on this host conflicts with the cluster's fixed address ranges.
 fn refuse_foreign_network() -> Result<()> {
     let routes = run(Command::new("ip").args(["-4", "-o", "route", "show"]), SHORT)?;
     match foreign_route(&routes) {
@@ -115,8 +116,8 @@ fn foreign_route(routes: &str) -> Option<&str> {
     })
 }
 
-fn retry(what: &str, make: impl FnMut() -> Result<()>) -> Result<()> {
-    Wait::on(&Cgroups::detect()?, vec![LAN.to_owned()], &[]).until(what, make)
+fn retry(what: &str, attempt: impl FnMut() -> Result<()>) -> Result<()> {
+    Wait::on(&Cgroups::detect()?, vec![LAN.to_owned()], &[]).until(what, attempt)
 }
 
 fn ip(batch: &str) -> Result<()> {
@@ -126,7 +127,7 @@ fn ip(batch: &str) -> Result<()> {
 fn ip_in(pid: i32, batch: &str) -> Result<()> {
     run_with_input(in_network(pid, "ip").args(["-batch", "-"]), batch, SHORT)
         .map(drop)
-        .with_context(|| format!("in the network of process {pid}"))
+        .with_context(|| format!("in the network namespace of process {pid}"))
 }
 
 #[cfg(test)]

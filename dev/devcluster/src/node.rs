@@ -1,5 +1,4 @@
-//! The machine of a Kubernetes node: containerd, kubelet, kube-proxy and the agent, with their
-//! configuration.
+//! Configuration of a Kubernetes node's daemons: containerd, the kubelet, kube-proxy and the node agent.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -19,12 +18,12 @@ use crate::volumes;
 /// Name of the daemon that enforces NetworkPolicies and provisions volumes.
 pub(crate) const AGENT: &str = "node-agent";
 
-/// Path of containerd's socket, which the host can use too.
+/// Returns the path of a node's containerd socket. The socket is also accessible from the host.
 pub(crate) fn socket(node: &str) -> PathBuf {
     machine_dir(node).join("containerd.sock")
 }
 
-/// Creates the node's certificate and kubeconfig, unless they exist.
+/// Writes a Kubernetes node's kubeconfig, issuing its client certificate first if necessary.
 pub(crate) fn ensure_credentials(index: usize) -> Result<()> {
     let name = node_name(index);
     Authority::ensure("ca")?.issue(
@@ -38,11 +37,11 @@ pub(crate) fn ensure_credentials(index: usize) -> Result<()> {
     write_kubeconfig(&pki_dir().join(format!("{name}.kubeconfig")), &name)
 }
 
-pub(crate) fn spec(programs: &Programs, index: usize, options: Options, pause_image: &str) -> MachineSpec {
+pub(crate) fn spec(binaries: &Programs, index: usize, options: Options, pause_image: &str) -> MachineSpec {
     let name = node_name(index);
     let dir = machine_dir(&name);
     let own = |inside: &str, source: &str| (PathBuf::from(inside), dir.join(source));
-    let pretended = [
+    let fake_values = [
         ("vm.overcommit_memory", "1"),
         ("vm.panic_on_oom", "0"),
         ("kernel.panic", "10"),
@@ -54,17 +53,17 @@ pub(crate) fn spec(programs: &Programs, index: usize, options: Options, pause_im
     let forwarding = if options.ip_family.has_ipv6() { &forwarding[..] } else { &forwarding[..1] };
     let text = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     let files = [
-        ("containerd.toml", containerd_config(programs, programs.containerd, &name, pause_image)),
+        ("containerd.toml", containerd_config(binaries, binaries.containerd, &name, pause_image)),
         ("cni/10-pods.conflist", format!("{:#}", cni_config(index, options.ip_family))),
         ("kubelet.json", format!("{:#}", kubelet_config(index, options))),
-        ("kube-proxy.json", format!("{:#}", proxy_config(&name, programs.kubernetes, options))),
+        ("kube-proxy.json", format!("{:#}", proxy_config(&name, binaries.kubernetes, options))),
         // There is no name server at this address, so pods that use the node's resolver cannot
         // resolve names outside of the cluster.
         ("resolv.conf", "nameserver 127.0.0.1\n".to_owned()),
     ];
     MachineSpec {
         name,
-        tools: programs.root().to_owned(),
+        tools: binaries.root().to_owned(),
         mounts: vec![
             own("/var/lib/kubelet", "kubelet"),
             own("/var/lib/containerd", "containerd"),
@@ -72,29 +71,29 @@ pub(crate) fn spec(programs: &Programs, index: usize, options: Options, pause_im
             own("/var/log/pods", "pod-logs"),
         ],
         files: files.map(|(name, text)| (PathBuf::from(name), text)).into(),
-        pretended_sysctls: pretended.map(text).into(),
+        pretended_sysctls: fake_values.map(text).into(),
         sysctls: forwarding.iter().copied().map(text).collect(),
-        daemons: daemons(programs, index, options.ip_family),
+        daemons: daemons(binaries, index, options.ip_family),
     }
 }
 
-fn daemons(programs: &Programs, index: usize, ip_family: IpFamily) -> Vec<Daemon> {
+fn daemons(binaries: &Programs, index: usize, ip_family: IpFamily) -> Vec<Daemon> {
     let name = node_name(index);
     let dir = machine_dir(&name);
     let file = |name: &str| dir.join(name).display().to_string();
     let api = Endpoint::Tcp(SocketAddr::from((CONTROL_PLANE_ADDRESS, API_PORT)));
     let mut containerd = daemon(
-        programs,
+        binaries,
         "containerd",
         None,
         vec!["--config".to_owned(), file("containerd.toml"), "--log-level".to_owned(), "warn".to_owned()],
     );
     // containerd looks up its shim in PATH.
-    let shim = programs.inside("containerd-shim-runc-v2");
+    let shim = binaries.inside("containerd-shim-runc-v2");
     let path = containerd.env.entry("PATH".to_owned()).or_default();
     *path = format!("{}:{path}", shim.parent().unwrap_or(Path::new("/")).display());
     let mut kubelet = daemon(
-        programs,
+        binaries,
         "kubelet",
         Some(Endpoint::UnixSocket(socket(&name))),
         args([
@@ -107,7 +106,7 @@ fn daemons(programs: &Programs, index: usize, ip_family: IpFamily) -> Vec<Daemon
     );
     kubelet.args.push("--cert-dir=/var/lib/kubelet/pki".to_owned());
     let proxy =
-        daemon(programs, "kube-proxy", Some(api.clone()), args([("config", file("kube-proxy.json"))]));
+        daemon(binaries, "kube-proxy", Some(api.clone()), args([("config", file("kube-proxy.json"))]));
     let kubeconfig = pki_dir().join("agent.kubeconfig").display().to_string();
     let agent = daemon_at(
         AGENT,
@@ -118,8 +117,8 @@ fn daemons(programs: &Programs, index: usize, ip_family: IpFamily) -> Vec<Daemon
     vec![containerd, kubelet, proxy, agent]
 }
 
-fn containerd_config(programs: &Programs, version: Version, node: &str, pause_image: &str) -> String {
-    let cni = programs.inside("ptp");
+fn containerd_config(binaries: &Programs, version: Version, node: &str, pause_image: &str) -> String {
+    let cni = binaries.inside("ptp");
     let template = match version {
         Version(..2, ..) => include_str!("node/containerd-1.toml"),
         _ => include_str!("node/containerd-2.toml"),
@@ -129,14 +128,16 @@ fn containerd_config(programs: &Programs, version: Version, node: &str, pause_im
         ("${PAUSE}", pause_image.into()),
         ("${CNI}", cni.parent().unwrap_or(Path::new("/")).to_owned()),
         ("${CNI_CONFIGURATION}", machine_dir(node).join("cni")),
-        ("${RUNC}", programs.inside("runc")),
+        ("${RUNC}", binaries.inside("runc")),
     ]
     .into_iter()
     .fold(template.to_owned(), |text, (name, value)| text.replace(name, &value.display().to_string()))
 }
 
-/// The CNI configuration: each pod has a link and a route of its own, so that all of its traffic is
-/// routed and passes the rules of NetworkPolicies.
+/// Returns a node's CNI configuration.
+///
+/// The `ptp` plugin gives each pod its own link and route. All pod traffic is therefore routed, and subject
+/// to the NetworkPolicy rules.
 fn cni_config(index: usize, ip_family: IpFamily) -> Value {
     let ranges = ip_family.pod_networks_of(index).into_iter().map(|subnet| json!([{"subnet": subnet}]));
     let routes = ip_family.everywhere().into_iter().map(|network| json!({"dst": network}));
@@ -172,8 +173,8 @@ fn kubelet_config(index: usize, options: Options) -> Value {
         "resolvConf": machine_dir(&name).join("resolv.conf"),
         "volumePluginDir": "/var/lib/kubelet/volume-plugins",
         "podCIDR": join(ip_family.pod_networks_of(index)), "maxPods": 200, "address": ip_family.any_address(),
-        // All nodes share the host's disk and memory: a node must not evict pods because of what
-        // others use. With 0 %, a disk that is almost full counts as well.
+        // All nodes share the host's disk and memory, so a node must not evict pods because of usage
+        // elsewhere. Thresholds of 0 % prevent evictions even when the disk is almost full.
         "evictionHard": {
             "memory.available": "100Mi", "nodefs.available": "0%", "imagefs.available": "0%",
             "nodefs.inodesFree": "0%",
@@ -195,7 +196,7 @@ fn proxy_config(node: &str, kubernetes: Version, options: Options) -> Value {
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration",
         "mode": "nftables", "hostnameOverride": node, "clusterCIDR": join(ip_family.pod_networks()),
         "clientConnection": {"kubeconfig": pki_dir().join("proxy.kubeconfig")},
-        // With zeros, kube-proxy does not change the host's connection tracking.
+        // Zero values keep kube-proxy from changing the host's conntrack settings.
         "conntrack": {"maxPerCore": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
         "healthzBindAddress": SocketAddr::new(ip_family.any_address(), 10256), "metricsBindAddress": "127.0.0.1:10249",
     });
@@ -231,9 +232,9 @@ mod tests {
 
     #[test]
     fn every_variable_of_containerds_configuration_has_a_value() {
-        let programs = Programs::for_tests();
+        let binaries = Programs::for_tests();
         for version in [Version(1, 6, 20), Version(2, 4, 2)] {
-            let config = containerd_config(&programs, version, "node0", "localhost/chat/pause:abc");
+            let config = containerd_config(&binaries, version, "node0", "localhost/chat/pause:abc");
             assert!(config.contains("= \"localhost/chat/pause:abc\""), "{config}");
             assert!(!config.contains("${"), "{config}");
         }

@@ -1,5 +1,5 @@
-//! Loads images into the Kubernetes nodes of a running cluster; checks their readiness and
-//! policies.
+//! Operations on the Kubernetes nodes of a running cluster: loading images, and checking readiness and
+//! NetworkPolicy enforcement.
 
 use std::fs;
 use std::os::unix::net::UnixStream;
@@ -23,31 +23,31 @@ use crate::policy::TABLE;
 use crate::process::{SHORT, run};
 use crate::wait::Wait;
 
-/// Keeps an image archive for nodes that are powered off or added later.
+/// Stores an image archive in the cluster's state directory, so that nodes that start later can import it.
 pub(crate) fn keep_image(archive: &Path) -> Result<()> {
     let name = archive.file_name().with_context(|| format!("{} is not a file", archive.display()))?;
-    let kept = state().join("images").join(name);
-    if kept.exists() && fingerprint(&kept)? == fingerprint(archive)? {
+    let stored = state().join("images").join(name);
+    if stored.exists() && fingerprint(&stored)? == fingerprint(archive)? {
         return Ok(());
     }
-    if kept.exists() {
-        fs::remove_file(&kept)?;
+    if stored.exists() {
+        fs::remove_file(&stored)?;
     }
     // A hard link takes no space, but does not work across file systems.
-    if fs::hard_link(archive, &kept).is_err() {
-        fs::copy(archive, &kept).with_context(|| format!("cannot read {}", archive.display()))?;
-        fs::File::open(&kept)?.set_modified(fs::metadata(archive)?.modified()?)?;
+    if fs::hard_link(archive, &stored).is_err() {
+        fs::copy(archive, &stored).with_context(|| format!("cannot read {}", archive.display()))?;
+        fs::File::open(&stored)?.set_modified(fs::metadata(archive)?.modified()?)?;
     }
     Ok(())
 }
 
-/// Loads all kept images that a node does not have.
+/// Imports all stored image archives that a Kubernetes node has not imported yet.
 pub(crate) fn import_images(cluster: &Cluster, index: usize) -> Result<()> {
     let node = node_name(index);
     Wait::on(&cluster.cgroups, vec![node.clone()], &["containerd"]).until("containerd", || {
         UnixStream::connect(socket(&node)).map(drop).with_context(|| {
             format!(
-                "containerd on {node} does not answer; see its log {}",
+                "containerd on {node} does not accept connections; see its log {}",
                 MachineFiles::of(&node).log("containerd").display()
             )
         })
@@ -63,9 +63,9 @@ pub(crate) fn import_images(cluster: &Cluster, index: usize) -> Result<()> {
         if fs::read_to_string(&marker).is_ok_and(|known| known == fingerprint) {
             continue;
         }
-        let mut ctr = Command::new(cluster.programs.path("ctr"));
+        let mut ctr = Command::new(cluster.binaries.path("ctr"));
         ctr.arg("--address").arg(socket(&node)).args(["--namespace", "k8s.io", "images", "import"]);
-        // The work is containerd's, and `ctr` fails as soon as that ends.
+        // Use a long timeout: `ctr` looks idle while containerd does the work, and fails if containerd exits.
         run(ctr.arg(&archive), Patience::DEADLINE)
             .with_context(|| format!("cannot load the image {}", archive.display()))?;
         fs::write(&marker, fingerprint)?;
@@ -73,8 +73,9 @@ pub(crate) fn import_images(cluster: &Cluster, index: usize) -> Result<()> {
     Ok(())
 }
 
-/// Fails unless every running node is Ready and has renewed its Lease since this time, and since its
-/// machine booted.
+/// Checks that every running Kubernetes node is Ready and has a fresh Lease.
+///
+/// A Lease is fresh if it was renewed after both `since` and the node's last boot.
 pub(crate) fn check_ready(cluster: &Cluster, since: SystemTime) -> Result<()> {
     let nodes: ObjectList<Node> = get(cluster, &["get", "nodes", "-o", "json"])?;
     let leases: ObjectList<Lease> = get(cluster, &["get", "leases", "-n", "kube-node-lease", "-o", "json"])?;
@@ -87,8 +88,7 @@ pub(crate) fn check_ready(cluster: &Cluster, since: SystemTime) -> Result<()> {
             .find(|lease| lease.name_any() == name)
             .and_then(|lease| lease.spec.as_ref()?.renew_time.as_ref())
             .map(|time| SystemTime::from(time.0));
-        // The Node object may still be Ready although the node has died: the Lease shows that it is
-        // alive.
+        // A dead node may still be marked Ready. Only a renewed Lease shows that it is alive.
         let booted = fs::metadata(MachineFiles::of(&name).pid())?.modified()?;
         if !ready || renewed.is_none_or(|renewed| renewed < booted.max(since)) {
             waiting.push(name);
@@ -108,7 +108,7 @@ fn is_ready(node: &Node) -> bool {
     conditions.into_iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-/// Fails unless every running node has the nftables table of its NetworkPolicies.
+/// Checks that every running Kubernetes node has loaded the nftables table for NetworkPolicies.
 pub(crate) fn check_policies(cluster: &Cluster) -> Result<()> {
     for index in (0..cluster.nodes()).filter(|&index| cluster.is_powered(index)) {
         let name = node_name(index);

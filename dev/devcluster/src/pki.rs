@@ -1,5 +1,5 @@
-//! Creates the cluster's certificates and kubeconfigs. They are created once per cluster and
-//! removed with it; nothing outside of the cluster trusts them.
+//! Creates the cluster's certificates and kubeconfigs. They are created once per cluster and removed with it.
+//! Nothing outside of the cluster trusts them.
 
 use std::fs;
 use std::net::IpAddr;
@@ -17,13 +17,13 @@ use serde_json::json;
 
 use crate::layout::{API_PORT, CONTROL_PLANE_ADDRESS, pki_dir};
 
-/// A certificate authority whose files are `NAME.crt` and `NAME.key`.
+/// A certificate authority, stored in the files `<name>.crt` and `<name>.key`.
 #[derive(Debug)]
 pub(crate) struct Authority {
     name: &'static str,
 }
 
-/// The names and addresses in a certificate.
+/// The subject and subject alternative names of a certificate.
 #[derive(Debug, Default)]
 pub(crate) struct Subject<'a> {
     pub common_name: &'a str,
@@ -33,7 +33,7 @@ pub(crate) struct Subject<'a> {
 }
 
 impl Authority {
-    /// Creates the authority's key and certificate unless they exist.
+    /// Returns the CA with the given name, generating its key and certificate if they do not exist.
     pub(crate) fn ensure(name: &'static str) -> Result<Self> {
         let authority = Self { name };
         if !(crt(name).exists() && key(name).exists()) {
@@ -45,7 +45,8 @@ impl Authority {
         Ok(authority)
     }
 
-    /// Issues `NAME.crt` and `NAME.key`, unless they exist.
+    /// Issues a certificate for `subject` and writes it to `<name>.crt` and `<name>.key`. Does nothing if
+    /// both files exist.
     pub(crate) fn issue(&self, name: &str, subject: &Subject<'_>) -> Result<()> {
         if crt(name).exists() && key(name).exists() {
             return Ok(());
@@ -64,8 +65,7 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         let ca_key = KeyPair::from_pem(&fs::read_to_string(key(self.name))?)
             .with_context(|| format!("{} is not a private key", key(self.name).display()))?;
-        // The authority's other parameters are constant, so its key is enough to restore the
-        // issuer.
+        // The CA's other parameters are constant, so its key is enough to reconstruct the issuer.
         let issuer = Issuer::new(self.params()?, ca_key);
         let key_pair = KeyPair::generate()?;
         let certificate = params.signed_by(&key_pair, &issuer)?;
@@ -94,7 +94,7 @@ pub(crate) fn ensure_token_keys() -> Result<()> {
     Ok(())
 }
 
-/// Writes a kubeconfig that authenticates with the certificate `name`.
+/// Writes a kubeconfig to `path` that authenticates with the client certificate called `name`.
 pub(crate) fn write_kubeconfig(path: &Path, name: &str) -> Result<()> {
     let data = |path: PathBuf| fs::read(path).map(|bytes| STANDARD.encode(bytes));
     let config = json!({

@@ -1,5 +1,4 @@
-//! NetworkPolicies: translates them into the nftables rules of one Kubernetes node, and keeps those
-//! up to date.
+//! Enforces NetworkPolicies by translating them into nftables rules on each Kubernetes node.
 
 mod enforce;
 mod ruleset;
@@ -7,4 +6,4 @@ mod selector;
 
 pub(crate) use enforce::enforce;
 pub(crate) use ruleset::TABLE;
-pub use ruleset::{ClusterView, ruleset};
+pub use ruleset::{ClusterView, render_ruleset};

@@ -1,4 +1,4 @@
-//! Runs programs with a time limit, and reports their error output.
+//! Runs child processes with a timeout, and includes their output in errors.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};
@@ -11,18 +11,20 @@ use host::Patience;
 
 use crate::wait::is_working;
 
-/// Time limit for programs that do not wait for the cluster.
+/// Timeout for commands that are expected to finish quickly because they do not wait for the cluster.
 pub(crate) const SHORT: Duration = Duration::from_secs(30);
-/// Interval at which a running program is checked.
+/// Interval at which a child process is polled.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Runs `command` with `input` as standard input; returns its output. Time in which the program itself
-/// works does not count towards the limit, up to [`Patience::DEADLINE`].
+/// Runs `command` with `input` on its standard input, and returns its standard output.
+///
+/// Only time in which the process is idle counts towards `timeout`. A busy process may run for up to
+/// [`Patience::DEADLINE`].
 pub(crate) fn run_with_input(command: &mut Command, input: &str, limit: Duration) -> Result<String> {
     run_with_stderr_lines(command, input, limit, |_| {})
 }
 
-/// Like [`run_with_input`]; also calls `on_line` with each line of standard error as it arrives.
+/// Like [`run_with_input`], but also calls `on_line` for each line of standard error as it arrives.
 pub(crate) fn run_with_stderr_lines(
     command: &mut Command,
     input: &str,
@@ -36,9 +38,9 @@ pub(crate) fn run_with_stderr_lines(
         .stderr(Stdio::piped())
         .spawn()
         .with_context(|| format!("cannot start `{line}`"))?;
-    // Nobody joins these threads: a child of the program can keep the pipes open for ever.
+    // These threads are never joined, because a grandchild process can keep the pipes open forever.
     let (mut stdin, input) = (child.stdin.take().expect("stdin is piped"), input.to_owned());
-    // A write error means that the program ended early; then stderr says why.
+    // A write error means that the process exited early. Its stderr explains why.
     thread::spawn(move || drop(stdin.write_all(input.as_bytes())));
     let (sender, lines) = mpsc::sync_channel(1024);
     forward(child.stdout.take().expect("stdout is piped"), Line::Output, sender.clone());
@@ -66,7 +68,7 @@ pub(crate) fn run_with_stderr_lines(
         }
         if idle > limit || started.elapsed() > limit.max(Patience::DEADLINE) {
             child.kill().and_then(|()| child.wait())?;
-            break format!("did not end within {} s", started.elapsed().as_secs());
+            break format!("did not finish within {} s", started.elapsed().as_secs());
         }
     };
     bail!("`{line}` {failure}: {}", tail(if err.trim().is_empty() { &out } else { &err }))
@@ -76,7 +78,9 @@ pub(crate) fn run(command: &mut Command, limit: Duration) -> Result<String> {
     run_with_input(command, "", limit)
 }
 
-/// Everything that a program prints, whether it succeeds or not.
+/// Runs `command` and returns its standard error followed by its standard output.
+///
+/// If the command fails after writing to standard error, that text is returned instead of an error.
 pub(crate) fn run_for_text(command: &mut Command, limit: Duration) -> Result<String> {
     let mut errors = String::new();
     let output = run_with_stderr_lines(command, "", limit, |line| errors.extend([line, "\n"]));
@@ -87,7 +91,7 @@ pub(crate) fn run_for_text(command: &mut Command, limit: Duration) -> Result<Str
     }
 }
 
-/// A line that a program printed, with its line feed.
+/// A line of output from a child process, including the trailing newline.
 enum Line {
     Output(String),
     Error(String),
@@ -109,7 +113,7 @@ fn describe(command: &Command) -> String {
     words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ")
 }
 
-/// The last lines of what a program printed.
+/// Returns the last 20 lines of a process's output, or a placeholder if the output is empty.
 pub(crate) fn tail(text: &str) -> String {
     let lines: Vec<_> = text.trim().lines().collect();
     let last = &lines[lines.len().saturating_sub(20)..];
@@ -139,16 +143,16 @@ mod tests {
     #[test]
     fn a_program_that_hangs_is_killed() {
         let error = run(Command::new("sleep").arg("1000"), Duration::from_millis(20)).unwrap_err();
-        assert!(error.to_string().contains("did not end"), "{error}");
+        assert!(error.to_string().contains("did not finish"), "{error}");
     }
 
     #[test]
     fn a_child_that_keeps_the_pipes_open_does_not_extend_the_limit() {
         let directory = tempfile::tempdir().unwrap();
-        // The child lives as long as the directory.
+        // The background child runs until the directory is removed.
         let script = ["-c", r#"while [ -d "$0" ]; do sleep 0.1; done & exec sleep 1000"#];
         let error = run(Command::new("sh").args(script).arg(directory.path()), PAUSE).unwrap_err();
-        assert!(error.to_string().contains("did not end"), "{error}");
+        assert!(error.to_string().contains("did not finish"), "{error}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! The programs that a cluster runs: Kubernetes, and what it needs.
+//! Locates the binaries of Kubernetes and its dependencies.
 //!
-//! Programs that exist are used, from PATH, conda-forge and the system's packages, in the versions that
-//! the tests cover. The rest is compiled from Go modules.
+//! Prebuilt binaries are taken from `PATH`, conda-forge or Debian packages if the tests cover their version.
+//! All other binaries are compiled from Go modules.
 
 mod compile;
 mod conda;
@@ -30,30 +30,35 @@ pub(crate) use version::Version;
 
 pub(crate) use go::ensure as ensure_go;
 
-/// Kubernetes' server, which decides what the others can do.
+/// Name of the API server binary. Its version is used as the cluster's Kubernetes version.
 const API_SERVER: &str = "kube-apiserver";
-/// A cluster works without it, but for `kubectl top` and autoscaling on CPU. Nobody packages it.
+/// Name of the optional metrics-server binary, which `kubectl top` and CPU-based autoscaling need.
+///
+/// It has no prebuilt package and must be compiled.
 pub(crate) const METRICS_SERVER: &str = "metrics-server";
 
-/// The release of Kubernetes that a cluster runs.
+/// The Kubernetes release that a cluster runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 pub enum Release {
-    /// Programs that exist, from PATH, conda-forge and the system's packages. Only what is missing is
-    /// compiled.
+    /// Use prebuilt binaries from PATH, conda-forge or Debian packages, and compile only the missing ones.
     #[default]
     Prebuilt,
-    /// Kubernetes 1.37, compiled.
+    /// Compile Kubernetes 1.37 from source.
     Newest,
-    /// Kubernetes 1.30, the oldest that the charts accept, compiled.
+    /// Compile Kubernetes 1.30 from source. This is the oldest release that the Helm charts support.
     Oldest,
 }
 
-/// Path of a program for tests, from PATH or from a package of conda-forge; `None` if that cannot be installed.
+/// Returns the path of a binary, installing `package` from conda-forge if the binary is not in `PATH`.
+///
+/// Returns `None` if the binary cannot be installed.
 pub(crate) fn from_conda_forge(program: &str, package: &str) -> Result<Option<PathBuf>> {
     from_cache(program, |cache| conda::folders(cache, &[package.to_owned()]))
 }
 
-/// The same from the first of these packages of Debian that has the program.
+/// Returns the path of a binary, extracting it from a Debian package if it is not in `PATH`.
+///
+/// The packages are tried in order. Returns `None` if no package provides the binary.
 pub(crate) fn from_debian(program: &str, packages: &[String]) -> Result<Option<PathBuf>> {
     let found = packages.iter().map(|package| from_cache(program, |cache| packages::folders(cache, package)));
     found.filter_map(Result::transpose).next().transpose()
@@ -66,59 +71,61 @@ fn from_cache(program: &str, install: impl FnOnce(&Path) -> Result<Vec<PathBuf>>
     let cache = cache()?.join("programs");
     fs::create_dir_all(&cache).with_context(|| format!("cannot create the cache {}", cache.display()))?;
     let _lock = lock(&cache)?;
-    Ok(install(&cache)?.iter().map(|folder| folder.join(program)).find(|file| file.is_file()))
+    Ok(install(&cache)?.iter().map(|dir| dir.join(program)).find(|file| file.is_file()))
 }
 
-/// Where each program is on this host.
+/// Host paths of the binaries that the cluster runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Programs {
     cache: PathBuf,
     paths: BTreeMap<String, PathBuf>,
-    /// Versions that decide how the daemons are configured.
+    /// Kubernetes version, which determines how the daemons are configured.
     pub kubernetes: Version,
     pub containerd: Version,
 }
 
 impl Programs {
-    /// Finds the programs, downloads or compiles those that are missing, and says where they are from.
+    /// Locates all required binaries, downloading or compiling any that are missing. Logs the source of each
+    /// binary.
     pub(crate) fn ensure(release: Release) -> Result<Self> {
         let cache = cache()?.join("programs");
         fs::create_dir_all(&cache).with_context(|| format!("cannot create the cache {}", cache.display()))?;
         let _lock = lock(&cache)?;
         prune::prune(&cache)?;
-        let mut programs = Self { cache, ..Self::default() };
+        let mut binaries = Self { cache, ..Self::default() };
         if release == Release::Prebuilt {
             for (source, find) in SOURCES {
-                let missing = programs.missing_parts();
+                let missing = binaries.missing_parts();
                 if !missing.is_empty() {
-                    programs.add(source, find(&programs.cache, &missing)?);
+                    binaries.add(source, find(&binaries.cache, &missing)?);
                 }
             }
         }
-        programs.compile(release)?;
-        let version = |program| parts::version_of(program, programs.path(program));
-        (programs.kubernetes, programs.containerd) = (version(API_SERVER)?, version("containerd")?);
-        Ok(programs)
+        binaries.compile(release)?;
+        binaries.kubernetes = parts::version_of(API_SERVER, binaries.path(API_SERVER))?;
+        binaries.containerd = parts::version_of("containerd", binaries.path("containerd"))?;
+        Ok(binaries)
     }
 
-    /// The programs of the running cluster.
+    /// Loads the binary paths that were saved when the cluster was started.
     pub(crate) fn saved() -> Result<Self> {
         let file = saved_file();
         let text = fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
-        serde_json::from_str(&text).with_context(|| format!("{} is damaged", file.display()))
+        serde_json::from_str(&text).with_context(|| format!("{} is corrupt", file.display()))
     }
 
     pub(crate) fn save(&self) -> Result<()> {
         fs::write(saved_file(), serde_json::to_string_pretty(self)?)
-            .context("cannot save the list of programs")
+            .context("cannot save the list of binaries")
     }
 
-    /// Whether all of them still exist. The cache may have been deleted, or a package removed.
+    /// Returns whether all binaries still exist. They may be gone if the cache was deleted or a package was
+    /// removed.
     pub(crate) fn exist(&self) -> bool {
         self.paths.values().all(|path| path.is_file())
     }
 
-    /// Compiles metrics-server, unless it is there.
+    /// Adds metrics-server to the binaries, compiling it if necessary.
     pub(crate) fn add_metrics_server(&mut self) -> Result<()> {
         if !self.has_metrics_server() {
             let _lock = lock(&self.cache)?;
@@ -131,32 +138,35 @@ impl Programs {
         self.paths.contains_key(METRICS_SERVER)
     }
 
-    /// Programs that are nowhere, for tests of configurations.
+    /// Returns an instance with fake paths, for testing the generated configuration.
     #[cfg(test)]
     pub(crate) fn for_tests() -> Self {
-        let names = PARTS.iter().flat_map(|part| part.programs);
+        let names = PARTS.iter().flat_map(|component| component.binaries);
         let paths = names.map(|name| ((*name).to_owned(), Path::new("/cache/programs").join(name)));
         Self { cache: "/cache/programs".into(), paths: paths.collect(), ..Self::default() }
     }
 
-    /// The folder that the machines mount at [`TOOLS_MOUNT`].
+    /// Returns the host directory in which binaries are cached. Machines mount it at [`BINARY_CACHE_MOUNT`].
     pub(crate) fn root(&self) -> &Path {
         &self.cache
     }
 
-    /// The path of a program on the host.
+    /// Returns the host path of the named binary.
     pub(crate) fn path(&self, program: &str) -> &Path {
-        self.paths.get(program).expect("every program of PARTS was found or compiled")
+        self.paths.get(program).expect("every required binary was found or compiled")
     }
 
-    /// The path of a program inside a machine, which hides the host's `/run` and `/var/lib`.
+    /// Returns the path of the named binary as seen from inside a simulated machine.
+    ///
+    /// Cached binaries have a different path there, because a machine cannot see the host's `/run` and
+    /// `/var/lib`.
     pub(crate) fn inside(&self, program: &str) -> PathBuf {
         let path = self.path(program);
         path.strip_prefix(&self.cache)
             .map_or_else(|_| path.to_owned(), |path| Path::new(TOOLS_MOUNT).join(path))
     }
 
-    /// Identifies the content of a program.
+    /// Returns a cache key for the named binary, derived from its path, size and modification time.
     pub(crate) fn key(&self, program: &str) -> Result<String> {
         let path = self.path(program);
         let file = fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
@@ -166,12 +176,12 @@ impl Programs {
     }
 
     fn missing_parts(&self) -> Vec<&'static Part> {
-        PARTS.iter().filter(|part| !self.paths.contains_key(part.programs[0])).collect()
+        PARTS.iter().filter(|component| !self.paths.contains_key(component.binaries[0])).collect()
     }
 
     fn add(&mut self, source: &str, found: Vec<Found>) {
         let names: Vec<_> =
-            found.iter().map(|found| format!("{} {}", found.part.name, found.version)).collect();
+            found.iter().map(|found| format!("{} {}", found.component.name, found.version)).collect();
         if !names.is_empty() {
             info!("from {source}: {}", names.join(", "));
         }
@@ -179,35 +189,36 @@ impl Programs {
     }
 
     fn compile(&mut self, release: Release) -> Result<()> {
-        let missing: Vec<_> = self.missing_parts().iter().flat_map(|part| part.programs).copied().collect();
+        let missing: Vec<_> =
+            self.missing_parts().iter().flat_map(|component| component.binaries).copied().collect();
         self.paths.extend(compile::ensure(&self.cache, release, &missing)?);
         if release == Release::Prebuilt {
             self.paths.extend(compile::cached(&self.cache, Release::Newest, &[METRICS_SERVER]));
         } else {
             self.paths.extend(compile::ensure(&self.cache, release, &[METRICS_SERVER])?);
         }
-        ensure!(self.missing_parts().is_empty(), "some programs were not compiled");
+        ensure!(self.missing_parts().is_empty(), "some binaries were not compiled");
         Ok(())
     }
 }
 
-/// A part that exists, with the path of each program.
+/// A component that was found on the host, with its version and the paths of its binaries.
 struct Found {
-    part: &'static Part,
+    component: &'static Part,
     version: Version,
     paths: Vec<(String, PathBuf)>,
 }
 
 type Find = fn(cache: &Path, missing: &[&'static Part]) -> Result<Vec<Found>>;
 
-/// Where programs may exist, best first.
+/// Sources of prebuilt binaries in order of preference, as pairs of a display name and a lookup function.
 const SOURCES: [(&str, Find); 3] = [
     ("this system", |_, missing| Ok(parts::find_in_path(missing))),
     ("conda-forge", conda::find),
-    ("Debian's packages", packages::find),
+    ("Debian packages", packages::find),
 ];
 
-/// Waits for other processes that change the cache.
+/// Acquires the lock on the binary cache, blocking while another process holds it.
 fn lock(cache: &Path) -> Result<Lock> {
     Lock::at(&cache.with_extension("lock"))
 }

@@ -1,4 +1,4 @@
-//! Removes entries from the cache that no cluster has used for two weeks.
+//! Removes cache entries that have not been used for two weeks.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -8,16 +8,17 @@ use anyhow::{Context, Result};
 use tracing::info;
 
 const UNUSED_FOR: Duration = Duration::from_secs(14 * 24 * 60 * 60);
-/// How often the time of last use is updated at most. It is the file's modification time, and an
-/// image whose time changes is loaded into all nodes again.
+/// Minimum interval between updates of a cache entry's modification time, which records its last use.
+///
+/// Updates are limited because a changed modification time causes an image to be reloaded into all nodes.
 const NOTED_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Records that an entry of the cache is in use now.
+/// Marks a cache entry as recently used by updating its modification time, at most once a day.
 pub(crate) fn used(entry: &Path) -> Result<()> {
     let age = fs::metadata(entry).and_then(|metadata| metadata.modified()).map(age);
     if age.is_ok_and(|age| age > NOTED_EVERY) {
-        let noted = File::open(entry).and_then(|file| file.set_modified(SystemTime::now()));
-        noted.with_context(|| format!("cannot update the modification time of {}", entry.display()))?;
+        let touched = File::open(entry).and_then(|file| file.set_modified(SystemTime::now()));
+        touched.with_context(|| format!("cannot update the modification time of {}", entry.display()))?;
     }
     Ok(())
 }
@@ -48,8 +49,8 @@ mod tests {
 
     #[test]
     fn only_unused_entries_are_removed() {
-        let place = tempfile::tempdir().unwrap();
-        let directory = place.path();
+        let temp_dir = tempfile::tempdir().unwrap();
+        let directory = temp_dir.path();
         let old = SystemTime::now() - UNUSED_FOR - Duration::from_secs(60);
         for name in ["used", "forgotten"] {
             fs::create_dir_all(directory.join(name).join("inside")).unwrap();

@@ -1,4 +1,4 @@
-//! Waits until the parts of a running cluster work.
+//! Waits for the components of a running cluster to become ready.
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, SystemTime};
@@ -12,7 +12,7 @@ use crate::layout::{API_PORT, CONTROL_PLANE, CONTROL_PLANE_ADDRESS, LAN, machine
 use crate::wait::Wait;
 use crate::{addons, node, nodes};
 
-/// The daemons of all machines, in the order in which they depend on each other.
+/// Names of all cluster daemons, in dependency order.
 const DAEMONS: [&str; 8] = [
     "etcd",
     API_SERVER,
@@ -27,12 +27,14 @@ pub(crate) const FOR_THE_API: &[&str] = DAEMONS.split_at(2).0;
 const FOR_NODES: &[&str] = DAEMONS.split_at(4).0;
 
 impl Cluster {
-    /// Waits until every running node is Ready, with a status that its kubelet renewed since it
-    /// booted, and DNS and NetworkPolicies work. Metrics follow some seconds later: only
-    /// autoscaling needs them.
+    /// Waits until every running node is Ready, and DNS and NetworkPolicies work.
+    ///
+    /// Does not wait for metrics, which become available a few seconds later and are only needed for
+    /// autoscaling.
     ///
     /// # Errors
-    /// If a daemon dies or progress stops; the error names what is not ready.
+    /// Fails if a daemon keeps crashing or the cluster stops making progress. The error says what is not
+    /// ready.
     pub fn wait_ready(&self) -> Result<()> {
         info!("waiting for {} nodes", self.options.nodes);
         self.wait_nodes_ready()?;
@@ -44,11 +46,11 @@ impl Cluster {
         })
     }
 
-    /// Waits until every running node is Ready, with a status that its kubelet renewed since it
-    /// booted.
+    /// Waits until every running node is Ready and has renewed its Lease since it booted.
     ///
     /// # Errors
-    /// If a daemon dies or progress stops; the error names the nodes that are not Ready.
+    /// Fails if a daemon keeps crashing or the cluster stops making progress. The error lists the nodes that
+    /// are not Ready.
     pub fn wait_nodes_ready(&self) -> Result<()> {
         self.wait_nodes_ready_since(SystemTime::UNIX_EPOCH)
     }
@@ -60,7 +62,7 @@ impl Cluster {
     pub(crate) fn wait_for_rollout(&self, namespace: &str, workload: &str) -> Result<()> {
         self.wait(&DAEMONS).until(workload, || {
             let status = self.kubectl(&["-n", namespace, "rollout", "status", workload, "--watch=false"])?;
-            // Unless it watches, kubectl succeeds in every state.
+            // With `--watch=false`, kubectl succeeds even if the rollout is incomplete.
             ensure!(!status.starts_with("Waiting"), "{}", status.trim());
             Ok(())
         })
@@ -70,14 +72,14 @@ impl Cluster {
         self.wait(FOR_THE_API).until("the API server", || {
             ensure!(
                 api_port_answers(),
-                "its port does not answer; its logs are in {}",
+                "its port does not accept connections; its logs are in {}",
                 machine_dir(CONTROL_PLANE).join("log").display()
             );
             self.kubectl(&["get", "--raw", "/readyz", "--request-timeout=30s"]).map(drop)
         })
     }
 
-    /// A wait that depends on these daemons, and on all machines that are powered.
+    /// Returns a [`Waiter`] that fails early if a running machine stops or one of `daemons` keeps crashing.
     pub(crate) fn wait<'a>(&'a self, daemons: &[&'a str]) -> Wait<'a> {
         let nodes = (0..self.nodes()).filter(|&node| self.is_powered(node)).map(node_name);
         let machines = [LAN, CONTROL_PLANE].map(str::to_owned).into_iter().chain(nodes);

@@ -1,4 +1,4 @@
-//! Checks what the host must have before anything is started, and installs missing Debian packages.
+//! Checks the host's prerequisites before anything is started, and installs missing Debian packages.
 
 use std::process::Command;
 
@@ -8,7 +8,7 @@ use tracing::info;
 
 use crate::cgroup::Cgroups;
 
-/// A program or library that a Debian package provides.
+/// A binary or library that the host must have, and the Debian package that provides it.
 struct Requirement {
     package: &'static str,
     kind: Kind,
@@ -16,7 +16,7 @@ struct Requirement {
 
 enum Kind {
     Program(&'static str),
-    /// Name of a C library for pkg-config.
+    /// A C library, identified by its pkg-config name.
     Library(&'static str),
 }
 
@@ -30,11 +30,11 @@ const FOR_A_CLUSTER: [Requirement; 7] = [
     Requirement { package: "busybox-static", kind: Kind::Program("busybox") },
 ];
 
-/// For compiling runc.
+/// Requirements for compiling runc, which uses cgo.
 const FOR_CGO: [Requirement; 3] = [
     Requirement { package: "gcc", kind: Kind::Program("gcc") },
     Requirement { package: "pkg-config", kind: Kind::Program("pkg-config") },
-    // The check uses pkg-config, so it must come after that.
+    // This check runs pkg-config, so it must come after the pkg-config entry.
     Requirement { package: "libseccomp-dev", kind: Kind::Library("libseccomp") },
 ];
 
@@ -50,13 +50,13 @@ impl Requirement {
     }
 }
 
-/// Checks everything that a cluster needs, and installs missing packages with apt-get.
+/// Checks that the host can run a cluster, and installs missing packages with apt-get.
 pub(crate) fn ensure() -> Result<()> {
     Cgroups::detect()?;
     ensure_all(&FOR_A_CLUSTER)
 }
 
-/// Does the same for what Go needs to compile programs that use C libraries.
+/// Installs any missing packages that are needed to compile Go binaries with cgo.
 pub(crate) fn ensure_for_cgo() -> Result<()> {
     ensure_all(&FOR_CGO)
 }
@@ -68,11 +68,11 @@ fn ensure_all(requirements: &[Requirement]) -> Result<()> {
     }
     info!("installing {}", missing.join(" "));
     packages::install(&missing)?;
-    let still = missing_packages(requirements);
-    if !still.is_empty() {
+    let still_missing = missing_packages(requirements);
+    if !still_missing.is_empty() {
         bail!(
-            "{} are installed, but their programs are not found; PATH must contain /usr/sbin, /usr/bin, /sbin and /bin",
-            still.join(" ")
+            "{} are installed, but their binaries are not found; PATH must contain /usr/sbin, /usr/bin, /sbin and /bin",
+            still_missing.join(" ")
         );
     }
     Ok(())

@@ -27,15 +27,15 @@ const EGRESS_POLICY: &str = include_str!("self_test/egress-policy.yaml");
 /// NodePort of the test's Service.
 const NODE_PORT: u16 = 30080;
 
-/// The cluster under test, and the durations measured so far.
+/// State of a self-test run: the cluster under test and the durations measured so far.
 struct SelfTest {
     cluster: Cluster,
-    supplies: Supplies,
+    artifacts: Supplies,
     times: Vec<(&'static str, Duration)>,
 }
 
-/// Runs the test, which takes minutes. There must be no cluster on this host.
-pub(crate) fn run(nodes: usize, supplies: Supplies) -> Result<()> {
+/// Runs the self-test, which takes several minutes. Fails if a cluster already exists on this host.
+pub(crate) fn run(nodes: usize, artifacts: Supplies) -> Result<()> {
     ensure!(nodes >= 2, "the test needs at least two nodes, to isolate one");
     let before = leftovers()?;
     ensure!(
@@ -49,8 +49,8 @@ pub(crate) fn run(nodes: usize, supplies: Supplies) -> Result<()> {
         ip_family: IpFamily::default(),
     };
     let started = Instant::now();
-    let cluster = Cluster::start(options, &supplies)?;
-    let mut test = SelfTest { cluster, supplies, times: vec![("up", started.elapsed())] };
+    let cluster = Cluster::start(options, &artifacts)?;
+    let mut test = SelfTest { cluster, artifacts, times: vec![("up", started.elapsed())] };
     no_machine_expires()?;
     test.workloads()?;
     test.idempotence(options)?;
@@ -72,20 +72,27 @@ pub(crate) fn run(nodes: usize, supplies: Supplies) -> Result<()> {
     Ok(())
 }
 
-/// A machine that still waits to be released works until its deadline, which is later than the end of this test.
+/// Checks that every machine has been told to finish booting.
+///
+/// A machine that was not told exits after a timeout. That timeout is longer than the self-test, so no other
+/// check would notice.
 fn no_machine_expires() -> Result<()> {
     for machine in fs::read_dir(state().join("machines"))? {
         let files = MachineFiles { dir: machine?.path() };
-        ensure!(files.connected().exists(), "{} is not released, and will end", files.dir.display());
+        ensure!(
+            files.connected().exists(),
+            "{} was not told to finish booting, and will time out",
+            files.dir.display()
+        );
     }
     Ok(())
 }
 
 impl SelfTest {
-    /// A pod starts on every node; DNS, Services, logs, storage and metrics work.
+    /// Checks that a pod starts on every node, and that DNS, Services, logs, storage and metrics work.
     fn workloads(&mut self) -> Result<()> {
         self.timed("pods on every node and a volume are ready", |test| {
-            let image = &test.supplies.images["busybox"].reference;
+            let image = &test.artifacts.images["busybox"].reference;
             test.cluster.kubectl_with_input(&["apply", "-f", "-"], &WORKLOADS.replace("${IMAGE}", image))?;
             for workload in ["daemonset/web", "statefulset/store", "deployment/friend", "deployment/stranger"]
             {
@@ -110,34 +117,35 @@ impl SelfTest {
         self.until("metrics of pods", || self.kubectl(&["top", "pods"]).map(drop))
     }
 
-    /// Starting a running cluster again changes nothing.
+    /// Checks that starting an already running cluster does not replace any pods.
     fn idempotence(&mut self, options: Options) -> Result<()> {
         let before = self.kubectl(&["get", "pods", "-o", "jsonpath={.items[*].metadata.uid}"])?;
-        self.timed("up of a running cluster", |test| Cluster::start(options, &test.supplies).map(drop))?;
+        self.timed("up of a running cluster", |test| Cluster::start(options, &test.artifacts).map(drop))?;
         let after = self.kubectl(&["get", "pods", "-o", "jsonpath={.items[*].metadata.uid}"])?;
         ensure!(before == after, "a second start replaced pods");
         Ok(())
     }
 
-    /// NetworkPolicies allow exactly what they name, on one node and between two, and do not affect
-    /// probes.
+    /// Checks that NetworkPolicies allow only the specified traffic, both within a node and across nodes.
+    ///
+    /// Also checks that the policies do not block the kubelet's probes.
     fn policies(&mut self) -> Result<()> {
-        let ask = "timeout 3 wget -qO- http://store:8080/";
+        let request = "timeout 3 wget -qO- http://store:8080/";
         for who in ["friend", "stranger"] {
             for pod in self.pods(&format!("app={who}"))? {
-                self.exec(&pod, ask)
+                self.exec(&pod, request)
                     .with_context(|| format!("{pod} cannot connect although there is no policy"))?;
             }
         }
         self.timed("a policy takes effect", |test| {
             test.cluster.kubectl_with_input(&["apply", "-f", "-"], INGRESS_POLICY)?;
             for pod in test.pods("app=stranger")? {
-                test.wait_denied(&pod, ask)?;
+                test.wait_denied(&pod, request)?;
             }
             Ok(())
         })?;
         for pod in self.pods("app=friend")? {
-            self.exec(&pod, ask)
+            self.exec(&pod, request)
                 .with_context(|| format!("{pod} cannot connect although the policy allows it"))?;
         }
         let store = self.kubectl(&["get", "pod", "store-0", "-o", "jsonpath={.status.podIP}"])?;
@@ -147,7 +155,7 @@ impl SelfTest {
         );
         self.cluster.kubectl_with_input(&["apply", "-f", "-"], EGRESS_POLICY)?;
         for pod in self.pods("app=friend")? {
-            self.wait_denied(&pod, ask)?;
+            self.wait_denied(&pod, request)?;
             self.exec(&pod, "nslookup web.self-test.svc.cluster.local")
                 .context("DNS does not work although the policy allows it")?;
             self.exec(&pod, "timeout 3 wget -qO- http://web:8080/")
@@ -158,21 +166,28 @@ impl SelfTest {
         ensure!(ready == "true", "kubelet's probes of the isolated pod fail: it is not ready");
         self.kubectl(&["delete", "networkpolicy", "--all"])?;
         for pod in self.pods("app in (friend, stranger)")? {
-            self.until("the end of the policies", || self.exec(&pod, ask).map(drop))?;
+            self.until("the deleted policies to stop blocking traffic", || {
+                self.exec(&pod, request).map(drop)
+            })?;
         }
         Ok(())
     }
 
-    /// A call to an address that no pod has must not keep the caller from a pod that gets it later.
+    /// Checks that connecting to an unused pod IP does not change the client's route to that IP.
+    ///
+    /// A changed route would make a pod unreachable if it gets that IP later.
     fn unused_address(&self) -> Result<()> {
         let unused = "10.244.0.250";
         let pid = machine::running(&self.cluster.cgroups, CONTROL_PLANE).context("no control plane")?;
         let route = || process::run(in_network(pid, "ip").args(["route", "get", unused]), SHORT);
         let before = route()?;
-        let call = ["2", "bash", "-c", &format!(": > /dev/tcp/{unused}/80")];
-        ensure!(process::run(in_network(pid, "timeout").args(call), SHORT).is_err(), "{unused} answers");
+        let connect = ["2", "bash", "-c", &format!(": > /dev/tcp/{unused}/80")];
+        ensure!(
+            process::run(in_network(pid, "timeout").args(connect), SHORT).is_err(),
+            "{unused} accepts connections"
+        );
         let after = route()?;
-        ensure!(after == before, "a call has changed the route from {before:?} to {after:?}");
+        ensure!(after == before, "a connection attempt has changed the route from {before:?} to {after:?}");
         Ok(())
     }
 
@@ -192,7 +207,7 @@ impl SelfTest {
         self.timed("Ready after the thaw", |test| test.wait_node(last, "True"))
     }
 
-    /// A node with a volume loses power; its pod comes back on the same node with its data.
+    /// Checks that a pod with a volume comes back with its data after its node loses power.
     fn power(&mut self) -> Result<()> {
         let home = self.kubectl(&["get", "pod", "store-0", "-o", "jsonpath={.spec.nodeName}"])?;
         let node = (0..self.cluster.nodes())
@@ -214,7 +229,7 @@ impl SelfTest {
         self.cluster.kill_api_server()?;
         ensure!(
             self.kubectl(&["get", "pods", "--request-timeout=2s"]).is_err(),
-            "the API server still answers after it was killed"
+            "the API server still responds after it was killed"
         );
         self.timed("API server restarted", |test| test.cluster.start_api_server())?;
         self.cluster.wait_ready()?;
@@ -223,7 +238,7 @@ impl SelfTest {
         Ok(())
     }
 
-    /// A wait for a daemon that ends after each start fails with the daemon's own error.
+    /// Checks that waiting for a crash-looping daemon fails with the error from the daemon's log.
     fn dead_daemon(&mut self) -> Result<()> {
         let key = pki::key("apiserver");
         let hidden = key.with_extension("hidden");
@@ -239,11 +254,11 @@ impl SelfTest {
         self.cluster.start_api_server()
     }
 
-    /// All processes are killed at once; a new start brings the cluster back with its data.
+    /// Checks that the cluster restarts with its data after all of its processes were killed.
     fn crash(&mut self, options: Options) -> Result<()> {
         self.kill_everything();
         self.timed("up after all processes were killed", |test| {
-            Cluster::start(options, &test.supplies).map(drop)
+            Cluster::start(options, &test.artifacts).map(drop)
         })?;
         self.wait_store()
     }
@@ -276,20 +291,20 @@ impl SelfTest {
         })
     }
 
-    /// Waits until the condition `Ready` of a Kubernetes node has this status.
-    fn wait_node(&self, node: usize, wanted: &str) -> Result<()> {
+    /// Waits until a Kubernetes node's `Ready` condition has the given status.
+    fn wait_node(&self, node: usize, expected_status: &str) -> Result<()> {
         let name = node_name(node);
         let path = r#"jsonpath={.status.conditions[?(@.type=="Ready")].status}"#;
-        self.until(&format!("{name} to be Ready={wanted}"), || {
+        self.until(&format!("{name} to be Ready={expected_status}"), || {
             let status = self.kubectl(&["get", "node", &name, "-o", path])?;
-            ensure!(status == wanted, "it is Ready={status}");
+            ensure!(status == expected_status, "it is Ready={status}");
             Ok(())
         })
     }
 
     fn wait_denied(&self, pod: &str, command: &str) -> Result<()> {
         self.until(&format!("a policy to block {pod}"), || match self.exec(pod, command) {
-            Ok(answer) => bail!("it still gets the answer {answer:?}"),
+            Ok(response) => bail!("it still gets the response {response:?}"),
             Err(_) => Ok(()),
         })
     }
@@ -327,8 +342,9 @@ impl SelfTest {
     }
 }
 
-/// Fetches a page from the host. Tries a few times, since the nodes learn of a new Service a moment
-/// later.
+/// Sends an HTTP GET request from the host to `address` and checks for a 200 response.
+///
+/// Connecting is retried, because nodes learn about a new Service with a short delay.
 fn fetch(address: SocketAddr) -> Result<()> {
     let mut last = None;
     for _ in 0..3 {
@@ -338,12 +354,12 @@ fn fetch(address: SocketAddr) -> Result<()> {
                 write!(stream, "GET / HTTP/1.0\r\nHost: {address}\r\n\r\n")?;
                 let mut text = String::new();
                 stream.read_to_string(&mut text)?;
-                ensure!(text.contains(" 200 "), "unexpected answer of http://{address}/: {text:?}");
+                ensure!(text.contains(" 200 "), "unexpected response from http://{address}/: {text:?}");
                 return Ok(());
             }
             Err(error) => last = Some(error),
         }
         thread::sleep(Duration::from_millis(300));
     }
-    bail!("http://{address}/ does not answer: {last:?}")
+    bail!("cannot connect to http://{address}/: {last:?}")
 }

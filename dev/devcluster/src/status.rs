@@ -1,4 +1,4 @@
-//! The report of `devcluster status`.
+//! Formats the output of `devcluster status`.
 
 use std::fmt::Write as _;
 
@@ -9,10 +9,10 @@ use crate::layout::{CONTROL_PLANE, LAN, kubeconfig, node_name};
 use crate::machine::{memory, running};
 use crate::network::link_is_up;
 
-/// A table of the machines with their state and memory, and the output of `kubectl get nodes`.
+/// Returns a table of each machine's state and memory usage, followed by the output of `kubectl get nodes`.
 ///
 /// # Errors
-/// Only if the text cannot be formatted; an API server that does not answer is reported in it.
+/// Fails only if formatting fails. An unreachable API server is reported in the returned text.
 pub(crate) fn report(cluster: &Cluster) -> Result<String> {
     let mut text = String::new();
     writeln!(text, "{:<15} {:<12} {:>9}", "MACHINE", "STATE", "MEMORY")?;
@@ -33,7 +33,7 @@ pub(crate) fn report(cluster: &Cluster) -> Result<String> {
     writeln!(text, "{:<15} {:<12} {:>5} MiB\n", "", "", total >> 20)?;
     match cluster.kubectl(&["get", "nodes", "--request-timeout=5s"]) {
         Ok(nodes) => text += &nodes,
-        Err(error) => writeln!(text, "The API server does not answer: {error:#}")?,
+        Err(error) => writeln!(text, "The API server does not respond: {error:#}")?,
     }
     writeln!(text, "\nkubeconfig: {}", kubeconfig().display())?;
     Ok(text)

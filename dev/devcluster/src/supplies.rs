@@ -1,4 +1,5 @@
-//! The programs and images of a cluster. The user gets them into their cache; root only reads them.
+//! The binaries and images that a cluster needs. They are written to the cache as the unprivileged user, and
+//! root only reads them.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
@@ -7,33 +8,34 @@ use crate::addons::{self, Images};
 use crate::programs::{Programs, Release};
 use crate::requirements;
 
-/// Everything from the cache that a cluster needs.
+/// The cached binaries and container images that are needed to start a cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Supplies {
-    pub(crate) programs: Programs,
+    #[serde(rename = "programs")]
+    pub(crate) binaries: Programs,
     pub(crate) images: Images,
 }
 
 impl Supplies {
-    /// Finds, downloads or compiles the programs of a new cluster, and builds its images.
+    /// Finds, downloads or compiles the binaries for a new cluster, and builds its images.
     ///
     /// # Errors
-    /// If this host lacks a requirement, or a build fails.
+    /// Fails if a host requirement is missing or a build fails.
     pub fn gather(release: Release) -> Result<Self> {
         requirements::ensure()?;
         Self::of(Programs::ensure(release)?)
     }
 
-    /// Adds metrics-server, which is compiled if necessary.
+    /// Adds the metrics-server binary and image, compiling the binary if necessary.
     ///
     /// # Errors
-    /// If it cannot be compiled.
+    /// Fails if metrics-server cannot be compiled.
     pub fn with_metrics_server(mut self) -> Result<Self> {
-        self.programs.add_metrics_server()?;
-        Self::of(self.programs)
+        self.binaries.add_metrics_server()?;
+        Self::of(self.binaries)
     }
 
-    pub(crate) fn of(programs: Programs) -> Result<Self> {
-        Ok(Self { images: addons::ensure_images(&programs)?, programs })
+    pub(crate) fn of(binaries: Programs) -> Result<Self> {
+        Ok(Self { images: addons::ensure_images(&binaries)?, binaries })
     }
 }

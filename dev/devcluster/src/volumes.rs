@@ -1,7 +1,7 @@
-//! Provisions the volumes of one Kubernetes node: a directory for each PersistentVolumeClaim of a
-//! pod there.
+//! Provisions volumes on one Kubernetes node, as one directory per PersistentVolumeClaim.
 //!
-//! Common provisioners for local directories start a pod for each volume, which takes seconds.
+//! The common local-path provisioners are not used because they start a pod for each volume, which takes
+//! seconds.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -22,20 +22,20 @@ use tracing::{info, warn};
 
 use crate::watch::follow;
 
-/// Directory of the volumes inside the node's machine.
+/// Parent directory of all provisioned volumes, as seen from inside a Kubernetes node.
 pub(crate) const VOLUMES_DIR: &str = "/var/lib/volumes";
-/// Name of this provisioner in storage classes.
+/// Name by which StorageClasses refer to this provisioner.
 const PROVISIONER: &str = "devcluster/directory";
-/// Annotation in which the scheduler names the Kubernetes node of a claim's pod.
+/// PVC annotation in which the scheduler records the node that it selected for the PVC's pod.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
-/// Delay before the next attempt after an error of the API server or the disk.
+/// Delay before retrying after an API server or disk error.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Creates and deletes the volumes of `node`. Runs until the process is killed.
+/// Creates and deletes PersistentVolumes on `node` until the process is killed.
 ///
 /// # Errors
-/// If a watch ends. Errors of single volumes are logged, and the operation is tried again.
+/// Fails if a watch terminates. Errors for individual volumes are logged and retried.
 pub(crate) async fn provide(node: &str, client: Client) -> Result<()> {
     let (changed, mut changes) = mpsc::channel(1);
     let claims = follow::<PersistentVolumeClaim>(&client, &changed).await?;
@@ -57,12 +57,12 @@ pub(crate) async fn provide(node: &str, client: Client) -> Result<()> {
         if failed {
             sleep(RETRY).await;
         } else {
-            changes.recv().await.context("the watches ended")?;
+            changes.recv().await.context("the watches terminated")?;
         }
     }
 }
 
-/// Logs the result of an operation (`create` or `delete`); returns whether it failed.
+/// Logs the result of a volume operation (`create` or `delete`). Returns `true` if the operation failed.
 fn report(volume: &PersistentVolume, operation: &str, result: &Result<()>) -> bool {
     match result {
         Ok(()) => info!("{operation}d volume {}", volume.name_any()),
@@ -71,7 +71,7 @@ fn report(volume: &PersistentVolume, operation: &str, result: &Result<()>) -> bo
     result.is_err()
 }
 
-/// The volume to create for a claim; `None` if the claim does not need one from this node.
+/// Returns the PersistentVolume to create for a PVC, or `None` if the PVC does not need a volume on `node`.
 fn wanted(
     claim: &PersistentVolumeClaim,
     classes: &[Arc<StorageClass>],
@@ -107,8 +107,9 @@ fn wanted(
     Some(serde_json::from_value(volume).expect("the fields are those of a PersistentVolume"))
 }
 
-/// Whether a volume of this node must be deleted: its claim is deleted, and its reclaim policy is
-/// `Delete`.
+/// Returns whether a volume should be deleted from `node`.
+///
+/// This is the case if the volume was provisioned there, is `Released`, and has the reclaim policy `Delete`.
 fn is_released(volume: &PersistentVolume, node: &str) -> bool {
     let phase = volume.status.as_ref().and_then(|status| status.phase.as_deref());
     let policy = volume.spec.as_ref().and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref());
@@ -125,10 +126,11 @@ fn node_of(volume: &PersistentVolume) -> Option<&str> {
 async fn make(api: &Api<PersistentVolume>, volume: &PersistentVolume) -> Result<()> {
     let directory = directory(volume)?;
     fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
-    // Pods of any user may write to it. If a pod has an `fsGroup`, kubelet sets that group.
+    // Make the directory writable for pods of any user. If a pod has an `fsGroup`, the kubelet sets that
+    // group.
     fs::set_permissions(&directory, fs::Permissions::from_mode(0o777))?;
     match api.create(&PostParams::default(), volume).await {
-        // An earlier attempt created it, but its response was lost.
+        // An earlier attempt created the volume, but its response was lost.
         Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
         result => Ok(result.map(drop)?),
     }
@@ -148,8 +150,10 @@ async fn remove(api: &Api<PersistentVolume>, volume: &PersistentVolume) -> Resul
     }
 }
 
-/// The directory of a volume. Fails unless it is one that this provisioner creates, so that no
-/// other is ever removed.
+/// Returns the directory that backs a volume.
+///
+/// Fails if the path is not the one that this provisioner assigns, so that unrelated directories are never
+/// deleted.
 fn directory(volume: &PersistentVolume) -> Result<PathBuf> {
     let name = volume.name_any();
     let local =

@@ -1,4 +1,5 @@
-//! Waits for the cluster: as long as it makes progress, and not at all for a process that has died.
+//! Polls for a condition as long as the cluster makes progress. Fails early if a machine stops or a daemon
+//! keeps crashing.
 
 use std::fs;
 use std::thread;
@@ -11,47 +12,64 @@ use tracing::info;
 use crate::cgroup::Cgroups;
 use crate::machine::{MachineFiles, running};
 
-/// A wait ends after this time in which nothing changed and no process worked.
+/// Maximum time to wait while the observed state does not change and all cluster processes are idle.
 const MAX_STALLED: Duration = Duration::from_secs(120);
-/// The pause between two probes is a tenth of the time waited, within these limits.
+/// Lower bound of the polling interval, which is a tenth of the time waited so far.
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 const REPORT_EVERY: Duration = Duration::from_secs(30);
-/// A daemon is dead once it has ended this often during a wait. One end is no proof: on a slow host,
-/// Kubernetes' daemons give up on their own timeouts, and succeed after their restart.
+/// Number of exits during one wait after which a daemon is considered to be crash-looping.
+///
+/// A single exit is tolerated: on a slow host, Kubernetes daemons can time out and then succeed after a
+/// restart.
 const MAX_EXITS: usize = 3;
 
-/// A wait, and the machines and daemons on which its success depends.
+/// Polls for a condition, and fails early if a machine or daemon that the condition depends on dies.
 pub(crate) struct Wait<'a> {
     cgroups: &'a Cgroups,
     machines: Vec<String>,
-    /// Each with the number of its exits before the wait.
-    daemons: Vec<(MachineFiles, &'a str, usize)>,
+    /// Daemons to monitor for crash loops.
+    daemons: Vec<MonitoredDaemon<'a>>,
     max_stalled: Duration,
 }
 
+/// A daemon whose exits are counted during a wait.
+struct MonitoredDaemon<'a> {
+    files: MachineFiles,
+    name: &'a str,
+    /// Number of times that the daemon had exited before the wait started.
+    initial_exit_count: usize,
+}
+
 impl<'a> Wait<'a> {
-    /// A wait that fails when one of these machines stops, or one of these daemons in them is dead.
+    /// Creates a waiter that fails if one of `machines` stops or one of `daemons` keeps crashing.
     pub(crate) fn on(cgroups: &'a Cgroups, machines: Vec<String>, daemons: &[&'a str]) -> Self {
         let of_machine = |files: MachineFiles| {
-            daemons.iter().map(move |&daemon| (files.clone(), daemon, exits(&files, daemon).len()))
+            daemons.iter().map(move |&name| MonitoredDaemon {
+                files: files.clone(),
+                name,
+                initial_exit_count: exits(&files, name).len(),
+            })
         };
         let daemons = machines.iter().map(|name| MachineFiles::of(name)).flat_map(of_machine).collect();
         Self { cgroups, machines, daemons, max_stalled: MAX_STALLED }
     }
 
-    /// Calls `probe` until it succeeds. Its error describes the present state; `what` names the awaited one.
-    pub(crate) fn until(&self, what: &str, mut probe: impl FnMut() -> Result<()>) -> Result<()> {
+    /// Calls `probe` repeatedly until it succeeds.
+    ///
+    /// `description` names the awaited condition in logs and errors. An error from `probe` should describe
+    /// the current state, because a new message counts as progress.
+    pub(crate) fn until(&self, description: &str, mut probe: impl FnMut() -> Result<()>) -> Result<()> {
         let started = Instant::now();
         let mut patience = Patience::new(self.max_stalled, started);
         let mut reported = started;
         loop {
             let Err(state) = probe() else { return Ok(()) };
-            let failed = || format!("gave up waiting for {what}");
+            let failed = || format!("gave up waiting for {description}");
             self.check_alive().with_context(failed)?;
             thread::sleep((started.elapsed() / 10).clamp(MIN_PAUSE, MAX_PAUSE));
-            // The sample stands for the probe too, which takes most of the time on a slow host. It is taken
-            // after the pause, since the probe itself makes the API server work.
+            // This activity sample also covers the time spent in the probe, which dominates on a slow host.
+            // It is taken after the sleep, because the probe itself makes the API server busy.
             let now = Instant::now();
             if self.is_working() {
                 patience.excuse(now);
@@ -60,7 +78,7 @@ impl<'a> Wait<'a> {
                 return Err(state.context(reason).context(failed()));
             }
             if now - reported >= REPORT_EVERY {
-                info!("still waiting for {what}, for {} s now", started.elapsed().as_secs());
+                info!("still waiting for {description}, for {} s now", started.elapsed().as_secs());
                 reported = now;
             }
         }
@@ -69,15 +87,15 @@ impl<'a> Wait<'a> {
     fn check_alive(&self) -> Result<()> {
         for machine in &self.machines {
             let files = MachineFiles::of(machine);
-            // The file is missing before a machine has started, and after it was powered off on purpose.
+            // The PID file is missing before a machine has started, and after a deliberate power-off.
             if files.pid().exists() && running(self.cgroups, machine).is_none() && files.pid().exists() {
                 bail!("the machine {machine} has stopped. {}", end_of_log(&files, "machine"));
             }
         }
-        for (files, daemon, before) in &self.daemons {
+        for MonitoredDaemon { files, name: daemon, initial_exit_count } in &self.daemons {
             let exits = exits(files, daemon);
             ensure!(
-                exits.len() < before + MAX_EXITS,
+                exits.len() < initial_exit_count + MAX_EXITS,
                 "{daemon} ends after each start ({}). {}",
                 exits.last().map_or("", String::as_str),
                 end_of_log(files, daemon)
@@ -86,20 +104,22 @@ impl<'a> Wait<'a> {
         Ok(())
     }
 
-    /// Whether a process of the cluster works at this moment. All of them share this host's processors.
+    /// Returns whether any cluster process is currently running, runnable or waiting for disk I/O.
+    ///
+    /// All machines are checked, because they share the host's CPUs.
     fn is_working(&self) -> bool {
         let machines = self.cgroups.machines();
-        // Frozen processes look as if they waited for a disk.
+        // Skip frozen machines, whose processes appear to be waiting for disk I/O.
         let thawed = machines.iter().filter(|machine| !self.cgroups.is_frozen(machine));
         thawed.flat_map(|machine| self.cgroups.processes(machine)).any(is_working)
     }
 }
 
-/// Whether a thread of a process runs, or waits for a processor or a disk.
-pub(crate) fn is_working(process: i32) -> bool {
-    fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten().any(|thread| {
+/// Returns whether any thread of a process is running, runnable or waiting for disk I/O.
+pub(crate) fn is_working(pid: i32) -> bool {
+    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().any(|thread| {
         let status = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
-        // The state follows the program's name, which can contain anything.
+        // The state follows the command name, which may contain any character.
         status.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['R', 'D']))
     })
 }
@@ -128,7 +148,8 @@ mod tests {
         fs::write(files.log("etcd"), "no space left on device\n").unwrap();
         files.note_exit("etcd", "before the wait").unwrap();
         let cgroups = Cgroups::for_tests(directory.path(), "");
-        let wait = Wait { daemons: vec![(files.clone(), "etcd", 1)], ..Wait::on(&cgroups, vec![], &[]) };
+        let etcd = MonitoredDaemon { files: files.clone(), name: "etcd", initial_exit_count: 1 };
+        let wait = Wait { daemons: vec![etcd], ..Wait::on(&cgroups, vec![], &[]) };
         let mut starts = 0;
         let crash = || {
             starts += 1;

@@ -1,5 +1,4 @@
-//! Watches of API objects for the agent of a Kubernetes node: local copies, and a notification for
-//! each change.
+//! Watches Kubernetes objects for the node agent, caching them locally and signalling every change.
 
 use std::path::Path;
 
@@ -13,18 +12,19 @@ use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 use tracing::warn;
 
-/// Creates a client from a kubeconfig file.
+/// Creates a Kubernetes client from a kubeconfig file.
 pub(crate) async fn client(kubeconfig: &Path) -> Result<Client> {
     let kubeconfig = Kubeconfig::read_from(kubeconfig)?;
     let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
     Ok(Client::try_from(config)?)
 }
 
-/// Keeps a copy of all objects of a kind, and sends to `changed` on each change. Returns once the
-/// copy is complete.
+/// Spawns a reflector for all objects of kind `K`, and returns its store after the initial sync.
+///
+/// The reflector notifies `changed` whenever an object changes.
 ///
 /// # Errors
-/// If the watch ends before the copy is complete.
+/// Fails if the watch terminates before the initial sync is complete.
 pub(crate) async fn follow<K>(client: &Client, changed: &mpsc::Sender<()>) -> Result<Store<K>>
 where
     K: Resource<DynamicType = ()> + Clone + std::fmt::Debug + DeserializeOwned + Send + Sync + 'static,
@@ -43,6 +43,6 @@ where
             }
         }
     });
-    reader.wait_until_ready().await.with_context(|| format!("the watch of {} ended", K::plural(&())))?;
+    reader.wait_until_ready().await.with_context(|| format!("the watch of {} terminated", K::plural(&())))?;
     Ok(reader)
 }

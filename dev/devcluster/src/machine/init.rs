@@ -1,5 +1,5 @@
-//! The processes that start a machine from the inside: `enter` creates its namespaces, and `init`
-//! sets up mounts and keeps the daemons running.
+//! The two steps of booting a machine. `enter` creates the namespaces, and `init` sets up the mounts and
+//! supervises the daemons.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -23,19 +23,20 @@ use crate::layout::STATE;
 
 /// Interval at which the init process checks its daemons.
 const SUPERVISE_INTERVAL: Duration = Duration::from_millis(50);
-/// Delay before a daemon that ended is restarted.
+/// Delay before restarting a daemon that has exited.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
-/// A log larger than this is truncated when its daemon is restarted.
+/// Size above which a daemon's log file is truncated when the daemon restarts.
 const MAX_LOG_BYTES: u64 = 64 << 20;
 
-/// Joins the machine's cgroups, then executes `unshare`, which holds the machine's namespaces.
+/// Joins the machine's cgroups, then replaces this process with `unshare` to create the machine's namespaces.
 pub(crate) fn enter(machine: &str) -> Result<Infallible> {
     let files = MachineFiles::of(machine);
     Cgroups::detect()?.join(machine)?;
-    // The rename keeps a wait from reading an empty file, which it would take for a crash.
-    let part = files.pid().with_extension("new");
-    fs::write(&part, std::process::id().to_string()).and_then(|()| fs::rename(&part, files.pid()))?;
-    let program = std::env::current_exe().context("cannot find this program's own file")?;
+    // Write the PID file atomically. A concurrent wait would mistake an empty file for a crash.
+    let temp_path = files.pid().with_extension("new");
+    fs::write(&temp_path, std::process::id().to_string())
+        .and_then(|()| fs::rename(&temp_path, files.pid()))?;
+    let program = std::env::current_exe().context("cannot determine the path of the current executable")?;
     let error = Command::new("unshare")
         .args(["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"])
         .args(["--propagation", "private", "--"])
@@ -60,7 +61,7 @@ pub(crate) fn init(machine: &str) -> Result<Infallible> {
     while !files.connected().exists() {
         ensure!(
             mounted.elapsed() < Patience::DEADLINE,
-            "the command that started this machine has not connected it"
+            "timed out waiting for this machine to be connected to the network"
         );
         thread::sleep(Duration::from_millis(10));
     }
@@ -78,7 +79,7 @@ pub(crate) fn init(machine: &str) -> Result<Infallible> {
     }
 }
 
-/// A daemon and its process.
+/// A daemon that the init process supervises, with its current PID and earliest restart time.
 struct Supervised<'a> {
     daemon: &'a Daemon,
     pid: Option<Pid>,
@@ -109,7 +110,7 @@ impl<'a> Supervised<'a> {
         self.pid = None;
         self.not_before = Instant::now() + RESTART_PAUSE;
         if !files.hold(name).exists() {
-            // On a full disk, waits end for lack of progress instead.
+            // This write fails if the disk is full. Waits then time out instead of detecting the crash loop.
             drop(files.note_exit(name, reason));
         }
     }
@@ -117,8 +118,12 @@ impl<'a> Supervised<'a> {
 
 fn start(daemon: &Daemon, files: &MachineFiles) -> Result<Pid> {
     let path = files.log(&daemon.name);
-    let long = fs::metadata(&path).is_ok_and(|metadata| metadata.len() > MAX_LOG_BYTES);
-    let log = if long { File::create(&path) } else { File::options().create(true).append(true).open(&path) };
+    let is_too_large = fs::metadata(&path).is_ok_and(|metadata| metadata.len() > MAX_LOG_BYTES);
+    let log = if is_too_large {
+        File::create(&path)
+    } else {
+        File::options().create(true).append(true).open(&path)
+    };
     let log = log.with_context(|| format!("cannot open {}", path.display()))?;
     let child = Command::new(&daemon.program)
         .args(&daemon.args)
@@ -131,12 +136,12 @@ fn start(daemon: &Daemon, files: &MachineFiles) -> Result<Pid> {
         .process_group(0)
         .spawn()
         .with_context(|| format!("cannot start {}", daemon.program.display()))?;
-    // The loop of `init` reaps it, together with the orphans that an init process inherits.
+    // The loop in `init` reaps this child, along with any orphans that the init process inherits.
     Ok(Pid::from_child(&child))
 }
 
-fn is_reachable(by: Option<&Endpoint>) -> bool {
-    match by {
+fn is_reachable(endpoint: Option<&Endpoint>) -> bool {
+    match endpoint {
         None => true,
         Some(Endpoint::UnixSocket(path)) => UnixStream::connect(path).is_ok(),
         Some(Endpoint::Tcp(address)) => {
@@ -145,8 +150,8 @@ fn is_reachable(by: Option<&Endpoint>) -> bool {
     }
 }
 
-/// Gives the machine its own `/run`, `/var/lib` and `/var/log`, so that it does not write to the
-/// host's.
+/// Sets up the machine's mounts. The machine gets a private `/run`, `/var/lib` and `/var/log`, so that it
+/// does not write to the host's directories.
 fn set_up_mounts(spec: &MachineSpec) -> Result<()> {
     let bind = |source: &Path, target: &Path| {
         fs::create_dir_all(target).with_context(|| format!("cannot create {}", target.display()))?;
@@ -157,23 +162,23 @@ fn set_up_mounts(spec: &MachineSpec) -> Result<()> {
         mount("tmpfs", target, "tmpfs", MountFlags::NOSUID | MountFlags::NODEV, Some(c"mode=755"))
             .with_context(|| format!("cannot mount a tmpfs on {target}"))
     };
-    // The new /run and /var/lib hide these sources: until they are mounted at their final paths,
-    // they are kept under /mnt, which no daemon uses.
+    // The new /run and /var/lib will hide the mount sources. Stage the sources under /mnt, which no daemon
+    // uses, until they can be mounted at their final paths.
     empty("/mnt")?;
     let (state, tools) = (Path::new("/mnt/state"), Path::new("/mnt/tools"));
     bind(Path::new(STATE), state)?;
     bind(&spec.tools, tools)?;
     let sources: Vec<_> = (0..spec.mounts.len()).map(|i| Path::new("/mnt").join(i.to_string())).collect();
-    for (kept, (_, source)) in sources.iter().zip(&spec.mounts) {
-        bind(source, kept)?;
+    for (staged, (_, source)) in sources.iter().zip(&spec.mounts) {
+        bind(source, staged)?;
     }
     empty("/run")?;
     empty("/var/lib")?;
     empty("/var/log")?;
     bind(state, Path::new(STATE))?;
     bind(tools, Path::new(TOOLS_MOUNT))?;
-    for (kept, (inside, _)) in sources.iter().zip(&spec.mounts) {
-        bind(kept, inside)?;
+    for (staged, (inside, _)) in sources.iter().zip(&spec.mounts) {
+        bind(staged, inside)?;
     }
     mount_pretended_sysctls(&spec.pretended_sysctls)?;
     rustix::mount::unmount("/mnt", rustix::mount::UnmountFlags::DETACH).context("cannot unmount /mnt")?;
@@ -182,7 +187,7 @@ fn set_up_mounts(spec: &MachineSpec) -> Result<()> {
         .context("cannot make the machine's mounts shared")
 }
 
-/// Mounts files with the expected values over kernel settings that are shared with the host.
+/// Bind-mounts files with fake values over host-wide sysctls in `/proc/sys`.
 fn mount_pretended_sysctls(sysctls: &BTreeMap<String, String>) -> Result<()> {
     fs::create_dir_all("/run/sysctl")?;
     for (name, value) in sysctls {

@@ -11,21 +11,22 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::{ClusterView, ruleset};
+use super::{ClusterView, render_ruleset};
 use crate::process::{SHORT, run_with_input};
 use crate::watch::follow;
 
-/// Delay after a change, so that changes in quick succession are loaded together.
+/// Delay between a change and reloading the rules, so that a burst of changes causes only one reload.
 const SETTLE: Duration = Duration::from_millis(20);
-/// Delay before the next attempt after an error of `nft`.
+/// Delay before retrying after `nft` fails.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Enforces NetworkPolicies for the pods of `node`, in the network namespace of this process. Runs
-/// until the process is killed.
+/// Enforces NetworkPolicies for the pods on `node` until the process is killed.
+///
+/// The rules are loaded into the network namespace of the current process.
 ///
 /// # Errors
-/// If a watch ends for good. Interrupted watches are restarted; a ruleset that `nft` rejects is
-/// logged and tried again.
+/// Fails if a watch terminates permanently. Interrupted watches are restarted. If `nft` rejects a ruleset,
+/// the error is logged and loading is retried.
 pub(crate) async fn enforce(node: &str, client: Client) -> Result<()> {
     let (changed, mut changes) = mpsc::channel(1);
     let policies = follow::<NetworkPolicy>(&client, &changed).await?;
@@ -35,7 +36,7 @@ pub(crate) async fn enforce(node: &str, client: Client) -> Result<()> {
     loop {
         let view =
             ClusterView { policies: policies.state(), pods: pods.state(), namespaces: namespaces.state() };
-        let wanted = ruleset(&view, node);
+        let wanted = render_ruleset(&view, node);
         if wanted != loaded {
             let rules = wanted.clone();
             let result = tokio::task::spawn_blocking(move || {
@@ -53,7 +54,7 @@ pub(crate) async fn enforce(node: &str, client: Client) -> Result<()> {
                 }
             }
         }
-        changes.recv().await.context("the watches ended")?;
+        changes.recv().await.context("the watches terminated")?;
         sleep(SETTLE).await;
     }
 }

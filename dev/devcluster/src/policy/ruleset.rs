@@ -1,9 +1,9 @@
-//! Computes the nftables ruleset of one Kubernetes node from policies, pods and namespaces. Pure
-//! functions.
+//! Pure functions that compute a Kubernetes node's nftables ruleset from NetworkPolicies, pods and
+//! namespaces.
 //!
-//! Every isolated pod of the node has a chain per isolated direction. The chain returns for packets
-//! that a policy allows, and drops the others. Packets of the node itself, such as kubelet's
-//! probes, are not forwarded and so never reach these chains.
+//! Every isolated pod on the node has one chain per isolated direction. The chain returns for packets that a
+//! policy allows, and drops all other packets. Packets from the node itself, such as the kubelet's probes,
+//! are not forwarded and never reach these chains.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -19,10 +19,10 @@ use kube::ResourceExt as _;
 
 use super::selector::matches;
 
-/// The nftables table of the node agents.
+/// Family and name of the nftables table that contains the NetworkPolicy rules.
 pub(crate) const TABLE: &str = "inet devcluster-policies";
 
-/// All policies, pods and namespaces of the cluster.
+/// A snapshot of all NetworkPolicies, pods and namespaces in the cluster.
 #[derive(Debug, Default, Clone)]
 pub struct ClusterView {
     pub policies: Vec<Arc<NetworkPolicy>>,
@@ -37,7 +37,8 @@ enum Direction {
 }
 
 impl Direction {
-    /// The nftables expression for the address of a policy's peer.
+    /// Returns the nftables expression for the peer's address: the source for ingress, the destination for
+    /// egress.
     fn peer_address(self, is_ipv6: bool) -> &'static str {
         match (self, is_ipv6) {
             (Self::Ingress, false) => "ip saddr",
@@ -48,17 +49,17 @@ impl Direction {
     }
 }
 
-/// The peers and ports of one rule of a policy, for either direction.
+/// The peers and ports of a NetworkPolicy ingress or egress rule.
 struct Rule<'a> {
     peers: Option<&'a [NetworkPolicyPeer]>,
     ports: &'a [NetworkPolicyPort],
 }
 
-/// The complete ruleset of a node, for `nft` to load in one transaction.
+/// Renders the complete nftables ruleset for `node`, as a script that `nft` loads in one transaction.
 #[must_use]
-pub fn ruleset(view: &ClusterView, node: &str) -> String {
+pub fn render_ruleset(view: &ClusterView, node: &str) -> String {
     let mut chains = String::new();
-    // Traffic between two pods must pass the egress rules of one and the ingress rules of the other.
+    // Traffic between two pods must pass the sender's egress rules and the receiver's ingress rules.
     let mut jumps = ["ip saddr", "ip6 saddr", "ip daddr", "ip6 daddr"].map(|key| (key, BTreeSet::new()));
     let local = view
         .pods
@@ -88,7 +89,7 @@ pub fn ruleset(view: &ClusterView, node: &str) -> String {
             }
             writeln!(chains, "    counter drop\n  }}").expect("writing to a String cannot fail");
             for address in &addresses {
-                // The pod is the peer of the opposite direction.
+                // Match the pod's own address, which is in the peer's field of the opposite direction.
                 let key = opposite.peer_address(address.is_ipv6());
                 for (_, jumps) in jumps.iter_mut().filter(|(known, _)| *known == key) {
                     jumps.insert(format!("{address} : jump {name}"));
@@ -107,20 +108,21 @@ pub fn ruleset(view: &ClusterView, node: &str) -> String {
     text + "  }\n}\n"
 }
 
-/// The pod's own addresses, one of each family; none if it has none yet, has ended, or uses the
-/// address of its node.
+/// Returns a pod's IP addresses, one per IP family.
+///
+/// The result is empty if the pod has no address yet, has terminated, or uses the host network.
 fn addresses(pod: &Pod) -> Vec<IpAddr> {
     let Some(status) = &pod.status else { return Vec::new() };
     let host_network = pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or(false);
-    // Another pod may have the address of an ended one by now.
-    let ended = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
-    if host_network || ended {
+    // The address of a terminated pod may have been reassigned to another pod.
+    let terminated = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
+    if host_network || terminated {
         return Vec::new();
     }
     status.pod_ips.iter().flatten().filter_map(|found| found.ip.parse().ok()).collect()
 }
 
-/// The policies that isolate a pod in a direction, with their namespaces.
+/// Returns the namespace and spec of each NetworkPolicy that isolates `pod` in the given direction.
 fn policies_for<'a>(
     view: &'a ClusterView,
     pod: &'a Pod,
@@ -166,11 +168,13 @@ fn rules(spec: &NetworkPolicySpec, direction: Direction) -> Vec<Rule<'_>> {
     }
 }
 
-/// The nftables conditions for a rule; the rule allows a packet if any of them matches.
+/// Translates a NetworkPolicy rule for `selected_pod` into nftables match conditions.
+///
+/// The rule allows a packet if any of the conditions matches.
 fn statements(
     view: &ClusterView,
     namespace: &str,
-    subject: &Pod,
+    selected_pod: &Pod,
     direction: Direction,
     rule: &Rule<'_>,
 ) -> Vec<String> {
@@ -195,9 +199,9 @@ fn statements(
             Some(IntOrString::String(name)) => Some((name.as_str(), protocol(port))),
             _ => None,
         });
-        let fixed = match (port, named, direction) {
+        let port_condition = match (port, named, direction) {
             (_, Some((name, protocol)), Direction::Ingress) => {
-                match container_port(subject, name, protocol) {
+                match container_port(selected_pod, name, protocol) {
                     Some(number) => format!("{protocol} dport {number}"),
                     None => continue,
                 }
@@ -221,12 +225,13 @@ fn statements(
                     statements.extend(sets.map(|set| format!("{set} {protocol} dport {number}")));
                 }
             }
-            (_, _, None) => statements.push(fixed),
+            (_, _, None) => statements.push(port_condition),
             (_, _, Some(_)) => {
                 let addresses = pods.iter().flat_map(|pod| addresses(pod)).collect();
-                statements.extend(address_sets(direction, &addresses).map(|set| format!("{set} {fixed}")));
+                statements
+                    .extend(address_sets(direction, &addresses).map(|set| format!("{set} {port_condition}")));
                 let blocks = blocks.iter().map(|block| block_condition(direction, block));
-                statements.extend(blocks.map(|condition| format!("{condition} {fixed}")));
+                statements.extend(blocks.map(|condition| format!("{condition} {port_condition}")));
             }
         }
     }
@@ -249,7 +254,8 @@ fn is_peer(view: &ClusterView, namespace: &str, peer: &NetworkPolicyPeer, pod: &
     namespace_fits && pod_fits
 }
 
-/// The conditions that the peer has one of these addresses: one for each family.
+/// Returns nftables conditions that match a peer with any of the given addresses, one condition per IP
+/// family.
 fn address_sets(direction: Direction, addresses: &BTreeSet<IpAddr>) -> impl Iterator<Item = String> {
     [false, true].into_iter().filter_map(move |is_ipv6| {
         let of_family = addresses.iter().filter(|address| address.is_ipv6() == is_ipv6);

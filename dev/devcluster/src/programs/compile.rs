@@ -1,9 +1,11 @@
-//! Compiles the programs of a cluster from Go modules, and caches them.
+//! Compiles the cluster's binaries from Go modules, and caches them.
 //!
-//! All programs but runc come from a single module and one call of `go build`, so that each library
-//! is compiled only once. An older release of Kubernetes needs other versions of the libraries, and
-//! thus a module of its own. The modules' files are embedded in this program, and their hash is the
-//! cache key: any change to them, comments included, causes a new build.
+//! All binaries except runc are built from a single module in one `go build` invocation, so that each library
+//! is compiled only once. The oldest Kubernetes release needs different library versions, so it has its own
+//! module.
+//!
+//! The module files are embedded in `devcluster`, and their hash is the cache key. Any change to them, even
+//! to a comment, triggers a rebuild.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,23 +20,22 @@ use super::{Release, go};
 use crate::process::{run, run_with_stderr_lines};
 use crate::{prune, requirements};
 
-/// The nice value of builds, which lets other processes run first.
+/// Nice value for builds, which gives other processes priority.
 const NICE: i32 = 10;
-/// Time limit for a build with its downloads on a slow and busy host.
+/// Timeout for a build, including downloads. It is long enough for a slow, busy host.
 const BUILD_DEADLINE: Duration = Duration::from_secs(45 * 60);
 
-/// A Go module, and the programs that are built from it.
+/// A Go module and the settings for building its binaries.
 #[derive(Debug)]
 struct Module {
     name: &'static str,
     files: &'static [(&'static str, &'static str)],
-    /// The packages that have programs. Each program has the name of the last part of its package's
-    /// path.
+    /// Import paths of the `main` packages to build. Each binary is named after the last segment of its path.
     packages: &'static [&'static str],
     tags: &'static str,
     ldflags: &'static str,
-    /// Whether the programs need a C library. Programs for images must not, since they must be
-    /// static.
+    /// Whether to build with cgo. Must be `false` for binaries that go into images, which must be statically
+    /// linked.
     cgo: bool,
 }
 
@@ -44,7 +45,8 @@ macro_rules! files {
     };
 }
 
-/// Where two modules have the same program, the first is used.
+/// The Go modules that binaries are built from. If two modules provide the same binary, the first module is
+/// used.
 const MODULES: [Module; 3] = [
     Module {
         name: "oldest-kubernetes",
@@ -101,39 +103,39 @@ const MODULES: [Module; 3] = [
     },
 ];
 
-/// The programs of one module that are built together, and their folder in the cache.
+/// A set of packages from one Go module that are compiled and cached together.
 struct Build {
     module: &'static Module,
     packages: Vec<&'static str>,
 }
 
-/// Builds these programs, unless the cache has them. Returns their paths by name.
-pub(super) fn ensure(cache: &Path, release: Release, programs: &[&str]) -> Result<Vec<(String, PathBuf)>> {
+/// Builds the given binaries unless they are cached, and returns the name and path of each binary.
+pub(super) fn ensure(cache: &Path, release: Release, binaries: &[&str]) -> Result<Vec<(String, PathBuf)>> {
     let mut paths = Vec::new();
-    for build in builds(release, programs) {
-        let folder = cache.join(build.folder());
-        if folder.exists() {
-            prune::used(&folder)?;
+    for build in builds(release, binaries) {
+        let dir = cache.join(build.folder());
+        if dir.exists() {
+            prune::used(&dir)?;
         } else {
-            build.run(&folder)?;
+            build.run(&dir)?;
         }
         paths.extend(build.paths(cache));
     }
     Ok(paths)
 }
 
-/// The programs among these that are built already.
-pub(super) fn cached(cache: &Path, release: Release, programs: &[&str]) -> Vec<(String, PathBuf)> {
-    let builds = builds(release, programs).into_iter();
+/// Returns the name and path of each requested binary that is already in the cache.
+pub(super) fn cached(cache: &Path, release: Release, binaries: &[&str]) -> Vec<(String, PathBuf)> {
+    let builds = builds(release, binaries).into_iter();
     builds.filter(|build| cache.join(build.folder()).exists()).flat_map(|build| build.paths(cache)).collect()
 }
 
-fn builds(release: Release, programs: &[&str]) -> Vec<Build> {
+fn builds(release: Release, binaries: &[&str]) -> Vec<Build> {
     let modules = match release {
         Release::Oldest => &MODULES[..],
         Release::Newest | Release::Prebuilt => &MODULES[1..],
     };
-    let mut left = programs.to_vec();
+    let mut left = binaries.to_vec();
     let mut builds = Vec::new();
     for module in modules {
         let packages: Vec<_> =
@@ -151,7 +153,9 @@ fn program_of(package: &'static str) -> &'static str {
 }
 
 impl Build {
-    /// The cache key is a hash of the module's files, the build flags and the programs.
+    /// Returns the name of this build's cache directory.
+    ///
+    /// The name includes a hash of the module's files, the build flags and the package list.
     fn folder(&self) -> String {
         let Self { module, packages } = self;
         let mut hash = Sha256::new();
@@ -163,20 +167,20 @@ impl Build {
     }
 
     fn paths(&self, cache: &Path) -> Vec<(String, PathBuf)> {
-        let folder = cache.join(self.folder());
+        let dir = cache.join(self.folder());
         self.packages
             .iter()
-            .map(|&package| (program_of(package).to_owned(), folder.join(program_of(package))))
+            .map(|&package| (program_of(package).to_owned(), dir.join(program_of(package))))
             .collect()
     }
 
-    fn run(&self, folder: &Path) -> Result<()> {
+    fn run(&self, dir: &Path) -> Result<()> {
         let Self { module, packages } = self;
         if module.cgo {
             requirements::ensure_for_cgo()?;
         }
-        let go_program = go::ensure()?;
-        let work = folder.with_extension("building");
+        let go_binary = go::ensure()?;
+        let work = dir.with_extension("building");
         if work.exists() {
             fs::remove_dir_all(&work)?;
         }
@@ -188,12 +192,12 @@ impl Build {
             fs::write(file, text)?;
         }
         let started = Instant::now();
-        let programs: Vec<_> = packages.iter().map(|package| program_of(package)).collect();
-        info!("compiling {}", programs.join(", "));
+        let binaries: Vec<_> = packages.iter().map(|package| program_of(package)).collect();
+        info!("compiling {}", binaries.join(", "));
         let nice = more_nice()?.to_string();
         let go = |verb: &str| {
             let mut command = Command::new("nice");
-            command.args(["-n", &nice]).arg(&go_program).args([verb, "-mod=readonly", "-tags", module.tags]);
+            command.args(["-n", &nice]).arg(&go_binary).args([verb, "-mod=readonly", "-tags", module.tags]);
             command.current_dir(&source).env("GOWORK", "off").env("GOFLAGS", "");
             command.env("CGO_ENABLED", if module.cgo { "1" } else { "0" });
             command
@@ -206,17 +210,17 @@ impl Build {
         build.args(["-v", "-trimpath", "-buildvcs=false", "-ldflags", module.ldflags, "-o"]);
         build.arg(&built).args(packages);
         run_with_stderr_lines(&mut build, "", BUILD_DEADLINE, |_| progress.step()).with_context(failed)?;
-        // The rename makes sure that the cache never has an incomplete build.
-        fs::rename(&built, folder).context("cannot move the build into the cache")?;
+        // Rename into place, so that the cache never contains an incomplete build.
+        fs::rename(&built, dir).context("cannot move the build into the cache")?;
         fs::remove_dir_all(&work)?;
-        info!("compiled {} in {} s", programs.join(", "), started.elapsed().as_secs());
+        info!("compiled {} in {} s", binaries.join(", "), started.elapsed().as_secs());
         Ok(())
     }
 }
 
 /// Counts the compiled packages of a build, and logs the number every 20 seconds.
 struct Progress {
-    of: usize,
+    total: usize,
     compiled: usize,
     logged_at: Instant,
 }
@@ -224,21 +228,23 @@ struct Progress {
 impl Progress {
     const EVERY: Duration = Duration::from_secs(20);
 
-    fn new(of: usize) -> Self {
-        Self { of, compiled: 0, logged_at: Instant::now() }
+    fn new(total: usize) -> Self {
+        Self { total, compiled: 0, logged_at: Instant::now() }
     }
 
     fn step(&mut self) {
         self.compiled += 1;
         if self.logged_at.elapsed() >= Self::EVERY {
-            info!("{} of {} packages compiled", self.compiled, self.of);
+            info!("{} of {} packages compiled", self.compiled, self.total);
             self.logged_at = Instant::now();
         }
     }
 }
 
-/// The adjustment that gives a build the nice value [`NICE`]. If this program itself runs under
-/// `nice`, adding the whole value would leave the build almost no CPU time on a busy host.
+/// Returns the increment that raises this process's nice value to [`BUILD_NICE_VALUE`].
+///
+/// The process may already run under `nice`. Adding the full value would then starve the build on a busy
+/// host.
 fn more_nice() -> Result<i32> {
     let own = rustix::process::getpriority_process(None).context("cannot read this process's priority")?;
     Ok((NICE - own).max(0))
@@ -248,8 +254,8 @@ fn more_nice() -> Result<i32> {
 mod tests {
     use super::*;
 
-    fn folders(release: Release, programs: &[&str]) -> Vec<String> {
-        builds(release, programs).iter().map(Build::folder).collect()
+    fn folders(release: Release, binaries: &[&str]) -> Vec<String> {
+        builds(release, binaries).iter().map(Build::folder).collect()
     }
 
     #[test]
@@ -264,8 +270,8 @@ mod tests {
 
     #[test]
     fn each_release_has_its_own_kubernetes_and_shares_the_rest() {
-        let programs = ["kube-apiserver", "containerd"];
-        let (newest, oldest) = (folders(Release::Newest, &programs), folders(Release::Oldest, &programs));
+        let binaries = ["kube-apiserver", "containerd"];
+        let (newest, oldest) = (folders(Release::Newest, &binaries), folders(Release::Oldest, &binaries));
         assert_eq!((newest.len(), oldest.len()), (1, 2));
         assert_eq!(folders(Release::Newest, &["containerd"]), oldest[1..]);
     }

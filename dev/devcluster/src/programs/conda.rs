@@ -1,5 +1,4 @@
-//! Programs from conda-forge, installed into a folder of the cache by whichever of its tools is on this
-//! host.
+//! Installs binaries from conda-forge into the cache, using whichever conda client is available on this host.
 
 use std::env;
 use std::fs::{self, File};
@@ -17,58 +16,63 @@ use crate::images::hex;
 use crate::process::run;
 use crate::prune;
 
-/// Includes the downloads, some 200 MB.
+/// Timeout for installing the packages, including about 200 MB of downloads.
 const DEADLINE: Duration = Duration::from_secs(15 * 60);
 
-/// The tools, best first. Shells know `conda` and `mamba` as functions, and have their paths in these
-/// variables.
+/// Supported conda clients in order of preference, each with the environment variable that may hold its path.
+///
+/// The variables are needed because `conda` and `mamba` are often shell functions that are not in `PATH`.
 const TOOLS: [(&str, &str); 4] =
     [("micromamba", "MAMBA_EXE"), ("mamba", "MAMBA_EXE"), ("conda", "CONDA_EXE"), ("pixi", "PIXI_EXE")];
 
-/// Installs the packages of these parts, unless the cache has them. Without a tool, or if it fails, there
-/// are none.
+/// Installs the missing components from conda-forge, and returns the components that are then available.
+///
+/// Returns an empty list if there is no conda client or the installation fails.
 pub(super) fn find(cache: &Path, missing: &[&'static Part]) -> Result<Vec<Found>> {
-    let parts: Vec<_> = missing.iter().copied().filter(|part| !part.conda.is_empty()).collect();
-    let packages: Vec<_> = parts.iter().flat_map(|part| specifications(part)).collect();
+    let components: Vec<_> =
+        missing.iter().copied().filter(|component| !component.conda.is_empty()).collect();
+    let packages: Vec<_> = components.iter().flat_map(|component| specifications(component)).collect();
     if packages.is_empty() {
         return Ok(Vec::new());
     }
-    let folders = folders(cache, &packages)?;
-    Ok(parts.into_iter().filter_map(|part| find_in(part, &folders)).collect())
+    let dirs = folders(cache, &packages)?;
+    Ok(components.into_iter().filter_map(|component| find_in(component, &dirs)).collect())
 }
 
-/// The folders with the programs of these packages, which are installed unless the cache has them. Without a tool, or if
-/// it fails, there are none.
+/// Installs conda packages unless they are cached, and returns the directories that may contain their
+/// binaries.
+///
+/// Returns an empty list if there is no conda client or the installation fails.
 pub(super) fn folders(cache: &Path, packages: &[String]) -> Result<Vec<PathBuf>> {
-    let folder = cache.join(format!("conda-{}", &hex(&Sha256::digest(packages.join(" ")))[..16]));
-    let complete = folder.join("complete");
+    let dir = cache.join(format!("conda-{}", &hex(&Sha256::digest(packages.join(" ")))[..16]));
+    let complete = dir.join("complete");
     if complete.exists() {
-        prune::used(&folder)?;
+        prune::used(&dir)?;
     } else {
         let Some(tool) = tool() else { return Ok(Vec::new()) };
-        if folder.exists() {
-            fs::remove_dir_all(&folder)?;
+        if dir.exists() {
+            fs::remove_dir_all(&dir)?;
         }
         info!("downloading {} from conda-forge", packages.join(", "));
-        if let Err(error) = install(&tool, &folder, packages) {
-            warn!("conda-forge's packages cannot be installed, so other sources are tried: {error:#}");
+        if let Err(error) = install(&tool, &dir, packages) {
+            warn!("cannot install packages from conda-forge; trying other sources: {error:#}");
             return Ok(Vec::new());
         }
         File::create(complete)?;
     }
-    let prefixes = [folder.clone(), folder.join(PIXI_PREFIX)];
-    Ok(prefixes.iter().flat_map(|prefix| ["bin", "lib/cni"].map(|folder| prefix.join(folder))).collect())
+    let prefixes = [dir.clone(), dir.join(PIXI_PREFIX)];
+    Ok(prefixes.iter().flat_map(|prefix| ["bin", "lib/cni"].map(|dir| prefix.join(dir))).collect())
 }
 
-/// The packages of a part, with the versions that work.
-fn specifications(part: &'static Part) -> impl Iterator<Item = String> {
-    let (from, to) = (part.versions.start(), part.versions.end());
-    // The plugins' range is that of their protocol, which every package in the channel speaks.
-    let range = match part.name {
+/// Returns the conda package specs for a component, such as `etcd>=3.4,<3.8`.
+fn specifications(component: &'static Part) -> impl Iterator<Item = String> {
+    let (from, to) = (component.versions.start(), component.versions.end());
+    // The range for the CNI plugins refers to the CNI protocol, which every package in the channel supports.
+    let range = match component.name {
         "CNI plugins" => String::new(),
         _ => format!(">={}.{},<{}.{}", from.0, from.1, to.0, to.1 + 1),
     };
-    part.conda.iter().map(move |package| format!("{package}{range}"))
+    component.conda.iter().map(move |package| format!("{package}{range}"))
 }
 
 fn tool() -> Option<PathBuf> {
@@ -79,19 +83,19 @@ fn tool() -> Option<PathBuf> {
     })
 }
 
-/// Where pixi installs the programs of a project.
+/// Path of pixi's default environment, relative to the project directory.
 const PIXI_PREFIX: &str = ".pixi/envs/default";
 
-fn install(tool: &Path, folder: &Path, packages: &[String]) -> Result<()> {
+fn install(tool: &Path, dir: &Path, packages: &[String]) -> Result<()> {
     let mut command = Command::new(tool);
     if tool.ends_with("pixi") {
-        let manifest = folder.join("pixi.toml");
-        fs::create_dir_all(folder)?;
+        let manifest = dir.join("pixi.toml");
+        fs::create_dir_all(dir)?;
         fs::write(&manifest, pixi_project(packages))
             .with_context(|| format!("cannot write {}", manifest.display()))?;
         command.args(["install", "--manifest-path"]).arg(manifest);
     } else {
-        command.args(["create", "--yes", "--prefix"]).arg(folder);
+        command.args(["create", "--yes", "--prefix"]).arg(dir);
         command.args(["--override-channels", "--channel", "conda-forge"]).args(packages);
     }
     run(&mut command, DEADLINE).map(drop)

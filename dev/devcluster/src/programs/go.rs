@@ -1,4 +1,4 @@
-//! Go, which compiles the programs that do not exist.
+//! Finds or installs the Go toolchain, which compiles the binaries that are not available prebuilt.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -14,66 +14,71 @@ use tracing::info;
 use super::Version;
 use crate::process::run;
 
-/// From this version on, Go downloads the newer version that a module asks for by itself.
+/// First Go version that automatically downloads a newer toolchain when a module requires one.
 const DOWNLOADS_OTHERS: Version = Version(1, 21, 0);
-/// The version that an older Go downloads. It must satisfy all modules.
+/// Go version to download if the installed Go is too old. It must be recent enough for all of the project's
+/// Go modules.
 const DOWNLOADED: &str = "1.26.6";
 const DEADLINE: Duration = Duration::from_secs(600);
 
-/// Go's own folder, which installers do not add to PATH.
+/// Default installation path of the `go` command. Installers do not add it to `PATH`.
 const INSTALLED: &str = "/usr/local/go/bin/go";
 
-/// Path of the `go` command, if there is one.
+/// Returns the path of the `go` command, or `None` if Go is not installed.
 fn find() -> Option<PathBuf> {
     root::find("go").or_else(|| Some(PathBuf::from(INSTALLED)).filter(|path| path.is_file()))
 }
 
-/// Path of a `go` command that can compile every module of the project. Installs Debian's package if there
-/// is none.
+/// Returns the path of a `go` command that can compile all of the project's Go modules.
+///
+/// Installs the Debian package if Go is missing.
 ///
 /// # Errors
-/// If Go is missing and cannot be installed.
+/// Fails if Go is missing and cannot be installed.
 pub(crate) fn ensure() -> Result<PathBuf> {
     let go = match find() {
         Some(go) => go,
         None => {
             packages::install(&["golang-go"]).context("Go is missing. Install it: https://go.dev/dl")?;
-            find().context("Debian's package golang-go was installed, but `go` is not in PATH")?
+            find().context("the Debian package golang-go was installed, but `go` is not in PATH")?
         }
     };
     let text = run(Command::new(&go).arg("version"), DEADLINE)?;
     let version = Version::all_in(&text)
         .next()
-        .with_context(|| format!("{} does not tell its version", go.display()))?;
+        .with_context(|| format!("cannot determine the version of {}", go.display()))?;
     if version >= DOWNLOADS_OTHERS { Ok(go) } else { download(&go) }
 }
 
-/// Lets an older Go download a newer one, which is a Go module like any other.
+/// Downloads a newer Go toolchain using the `go` command at the given path. Returns the path of the new `go`
+/// command.
+///
+/// Toolchains are published as ordinary Go modules, so an old Go can download them.
 fn download(go: &Path) -> Result<PathBuf> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Module {
         dir: PathBuf,
     }
-    let processor = match std::env::consts::ARCH {
+    let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         other => bail!("install Go 1.21 or newer (https://go.dev/dl): none can be downloaded for {other}"),
     };
-    let module = format!("golang.org/toolchain@v0.0.1-go{DOWNLOADED}.linux-{processor}");
+    let module = format!("golang.org/toolchain@v0.0.1-go{DOWNLOADED}.linux-{arch}");
     info!("downloading Go {DOWNLOADED}, since {} is too old", go.display());
     let mut command = Command::new(go);
     let text = run(command.args(["mod", "download", "-json", &module]).current_dir("/"), DEADLINE)?;
     let module: Module = serde_json::from_str(&text).context("`go mod download` printed no JSON")?;
-    // Modules contain no programs, so their files are not executable.
-    for folder in ["bin", "pkg/tool"] {
-        make_executable(&module.dir.join(folder))?;
+    // Files in downloaded Go modules are not executable.
+    for dir in ["bin", "pkg/tool"] {
+        make_executable(&module.dir.join(dir))?;
     }
     Ok(module.dir.join("bin/go"))
 }
 
-fn make_executable(folder: &Path) -> Result<()> {
-    for entry in fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))? {
+fn make_executable(dir: &Path) -> Result<()> {
+    for entry in fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let path = entry?.path();
         if path.is_dir() {
             make_executable(&path)?;

@@ -1,5 +1,6 @@
-//! Programs from Debian's packages. They are unpacked into the cache instead of being installed: nothing
-//! starts a service, and containerd does not replace that of Docker.
+//! Extracts binaries from Debian packages into the cache.
+//!
+//! The packages are not installed, so no service is started and Docker's containerd is not replaced.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -14,39 +15,42 @@ use super::parts::{Part, find as find_in};
 use crate::process::run;
 use crate::prune;
 
-/// Includes the download.
+/// Timeout for downloading or extracting a package.
 const DEADLINE: Duration = Duration::from_secs(600);
 
-/// Unpacks the packages of these parts, unless the cache has them. Packages that do not exist, or have
-/// other versions, are left out.
+/// Extracts the missing components from Debian packages, and returns the components that are then available.
+///
+/// A component is skipped if it has no package or the packaged version is not supported.
 pub(super) fn find(cache: &Path, missing: &[&'static Part]) -> Result<Vec<Found>> {
     let mut found = Vec::new();
-    for part in missing {
-        if let Some(package) = part.debian {
-            found.extend(find_in(part, &folders(cache, package)?));
+    for component in missing {
+        if let Some(package) = component.debian {
+            found.extend(find_in(component, &folders(cache, package)?));
         }
     }
     Ok(found)
 }
 
-/// The folders with the programs of this package, which is unpacked unless the cache has it. If that fails, there are none.
+/// Extracts a Debian package unless it is cached, and returns the directories that may contain its binaries.
+///
+/// Returns an empty list if the package cannot be downloaded or extracted.
 pub(super) fn folders(cache: &Path, package: &str) -> Result<Vec<PathBuf>> {
     if ["apt-get", "dpkg-deb"].iter().any(|program| host::root::find(program).is_none()) {
         return Ok(Vec::new());
     }
-    let folder = cache.join(format!("debian-{package}"));
-    if folder.exists() {
-        prune::used(&folder)?;
-    } else if let Err(error) = unpack(package, &folder) {
-        warn!("Debian's package {package} cannot be unpacked, so its programs are compiled: {error:#}");
+    let dir = cache.join(format!("debian-{package}"));
+    if dir.exists() {
+        prune::used(&dir)?;
+    } else if let Err(error) = unpack(package, &dir) {
+        warn!("cannot unpack the Debian package {package}; compiling its binaries instead: {error:#}");
         return Ok(Vec::new());
     }
-    Ok(["usr/bin", "usr/sbin", "usr/lib/cni"].map(|inside| folder.join(inside)).into())
+    Ok(["usr/bin", "usr/sbin", "usr/lib/cni"].map(|inside| dir.join(inside)).into())
 }
 
-fn unpack(package: &str, folder: &Path) -> Result<()> {
-    info!("downloading Debian's package {package}");
-    let work = folder.with_extension("unpacking");
+fn unpack(package: &str, dir: &Path) -> Result<()> {
+    info!("downloading the Debian package {package}");
+    let work = dir.with_extension("unpacking");
     if work.exists() {
         fs::remove_dir_all(&work)?;
     }
@@ -54,13 +58,13 @@ fn unpack(package: &str, folder: &Path) -> Result<()> {
     fs::create_dir_all(&download)?;
     let download_it =
         || run(Command::new("apt-get").args(["download", package]).current_dir(&download), DEADLINE);
-    // A new system has no list of packages yet.
+    // A freshly installed system has no package lists yet.
     download_it().or_else(|_| host::packages::update_lists().and_then(|()| download_it()))?;
     let archive = fs::read_dir(&download)?.next().context("apt-get downloaded nothing")??.path();
     run(Command::new("dpkg-deb").arg("--extract").arg(archive).arg(&unpacked), DEADLINE)?;
-    // It has the date of the package, and would soon be taken for one that nobody uses.
+    // The directory has the package's timestamp, so it would soon be pruned as unused.
     File::open(&unpacked)?.set_modified(SystemTime::now())?;
-    // The rename makes sure that the cache never has an incomplete package.
-    fs::rename(&unpacked, folder)?;
+    // Rename into place, so that the cache never contains an incomplete package.
+    fs::rename(&unpacked, dir)?;
     fs::remove_dir_all(&work).context("cannot remove the downloaded package")
 }

@@ -1,4 +1,4 @@
-//! The parts of a cluster, the versions of them that the tests cover, and where packages have them.
+//! The software components of a cluster, their supported versions, and the packages that provide them.
 
 use std::env;
 use std::ops::RangeInclusive;
@@ -10,23 +10,25 @@ use anyhow::{Context, Result};
 use super::{Found, Version};
 use crate::process::{SHORT, run_for_text};
 
-/// Programs that are released together, and so must be from one place.
+/// A software component of the cluster, such as Kubernetes or etcd.
+///
+/// A component's binaries are released together, so they must all come from the same source.
 pub(super) struct Part {
     pub name: &'static str,
-    /// The first one is asked for its version.
-    pub programs: &'static [&'static str],
-    /// The versions that work, as `(major, minor)`.
+    /// Names of the component's binaries. The first binary is run to determine the component's version.
+    pub binaries: &'static [&'static str],
+    /// Range of supported versions, as `(major, minor)`.
     pub versions: RangeInclusive<(u32, u32)>,
-    /// Packages of conda-forge.
+    /// Names of the conda-forge packages that provide this component.
     pub conda: &'static [&'static str],
-    /// Debian's package.
+    /// Name of the Debian package that provides this component, if any.
     pub debian: Option<&'static str>,
 }
 
 pub(super) const PARTS: [Part; 8] = [
     Part {
         name: "Kubernetes",
-        programs: &[
+        binaries: &[
             super::API_SERVER,
             "kube-controller-manager",
             "kube-scheduler",
@@ -38,92 +40,99 @@ pub(super) const PARTS: [Part; 8] = [
         conda: &["kubernetes-server", "kubernetes-node", "kubernetes-client"],
         debian: None,
     },
-    Part { name: "etcd", programs: &["etcd"], versions: (3, 4)..=(3, 7), conda: &["etcd"], debian: None },
+    Part { name: "etcd", binaries: &["etcd"], versions: (3, 4)..=(3, 7), conda: &["etcd"], debian: None },
     Part {
         name: "CoreDNS",
-        programs: &["coredns"],
+        binaries: &["coredns"],
         versions: (1, 8)..=(1, 15),
         conda: &["coredns"],
         debian: None,
     },
     Part {
         name: "helm",
-        programs: &["helm"],
+        binaries: &["helm"],
         versions: (4, 2)..=(4, 3),
         conda: &["kubernetes-helm"],
         debian: None,
     },
     Part {
         name: "containerd",
-        programs: &["containerd", "containerd-shim-runc-v2", "ctr"],
+        binaries: &["containerd", "containerd-shim-runc-v2", "ctr"],
         versions: (1, 6)..=(2, 4),
         conda: &[],
         debian: Some("containerd"),
     },
     Part {
         name: "runc",
-        programs: &["runc"],
+        binaries: &["runc"],
         versions: (1, 1)..=(1, 5),
         conda: &["runc"],
         debian: Some("runc"),
     },
     Part {
         name: "CNI plugins",
-        programs: &["ptp", "host-local", "loopback", "portmap"],
-        // The versions of the protocol, since not every build knows its own.
+        binaries: &["ptp", "host-local", "loopback", "portmap"],
+        // These are CNI protocol versions, because some builds of the plugins do not report their own
+        // version.
         versions: (1, 0)..=(1, 1),
         conda: &["cni-plugins"],
         debian: Some("containernetworking-plugins"),
     },
     Part {
         name: "pause",
-        programs: &["pause"],
+        binaries: &["pause"],
         versions: (0, 1)..=(0, 2),
         conda: &[],
         debian: Some("catatonit"),
     },
 ];
 
-/// Folders with programs that are not in PATH, since only other programs run them.
+/// Directories to search in addition to `PATH`. They contain binaries that users do not run directly.
 const MORE_FOLDERS: [&str; 4] = ["/usr/sbin", "/usr/lib/cni", "/opt/cni/bin", "/usr/libexec/cni"];
 
-/// File names of a program. `catatonit` does the same as `pause` when it is told to.
+/// Returns the file name to search for when looking for a binary.
+///
+/// For `pause`, this is `catatonit`, which can serve as a replacement.
 fn files_of(program: &str) -> &str {
     if program == "pause" { "catatonit" } else { program }
 }
 
-/// Looks in PATH.
+/// Searches `PATH` and [`EXTRA_SEARCH_DIRS`] for the missing components, and returns the components that were
+/// found.
 pub(super) fn find_in_path(missing: &[&'static Part]) -> Vec<Found> {
     let path = env::var_os("PATH").unwrap_or_default();
-    let folders: Vec<_> = env::split_paths(&path).chain(MORE_FOLDERS.map(PathBuf::from)).collect();
-    missing.iter().filter_map(|part| find(part, &folders)).collect()
+    let dirs: Vec<_> = env::split_paths(&path).chain(MORE_FOLDERS.map(PathBuf::from)).collect();
+    missing.iter().filter_map(|component| find(component, &dirs)).collect()
 }
 
-/// The part, if all its programs are in these folders and have a version that works.
-pub(super) fn find(part: &'static Part, folders: &[PathBuf]) -> Option<Found> {
+/// Searches `dirs` for a component. Returns `None` if any of its binaries is missing or its version is not
+/// supported.
+pub(super) fn find(component: &'static Part, dirs: &[PathBuf]) -> Option<Found> {
     let file = |program: &&str| {
-        let path = folders.iter().map(|folder| folder.join(files_of(program))).find(|path| path.is_file())?;
+        let path = dirs.iter().map(|dir| dir.join(files_of(program))).find(|path| path.is_file())?;
         Some(((*program).to_owned(), path))
     };
-    let paths: Vec<_> = part.programs.iter().map(file).collect::<Option<_>>()?;
-    let version = version_of(part.programs[0], &paths[0].1).ok()?;
-    part.versions.contains(&version.minor()).then_some(Found { part, version, paths })
+    let paths: Vec<_> = component.binaries.iter().map(file).collect::<Option<_>>()?;
+    let version = version_of(component.binaries[0], &paths[0].1).ok()?;
+    component.versions.contains(&version.minor()).then_some(Found { component, version, paths })
 }
 
-/// Asks a program for its version.
+/// Runs the binary at `path` to determine its version.
 pub(super) fn version_of(program: &str, path: &Path) -> Result<Version> {
     let mut command = Command::new(path);
     match program {
         "coredns" => command.arg("-version"),
         "helm" => command.args(["version", "--short"]),
-        // Without a request, a plugin prints the versions of the protocol that it speaks.
+        // When run without a request, a CNI plugin prints the protocol versions that it supports.
         "ptp" => &mut command,
         _ => command.arg("--version"),
     };
     let text = run_for_text(&mut command, SHORT)?;
     let mut versions = Version::all_in(&text);
     let version = if program == "ptp" { versions.next_back() } else { versions.next() };
-    version.with_context(|| format!("{} does not tell its version: {}", path.display(), text.trim()))
+    version.with_context(|| {
+        format!("cannot determine the version of {} from its output: {}", path.display(), text.trim())
+    })
 }
 
 #[cfg(test)]
@@ -133,14 +142,14 @@ mod tests {
 
     use super::*;
 
-    fn program(folder: &Path, name: &str, prints: &str) {
-        let path = folder.join(name);
+    fn program(dir: &Path, name: &str, prints: &str) {
+        let path = dir.join(name);
         fs::write(&path, format!("#!/bin/sh\necho '{prints}'\n")).unwrap();
         fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    fn part(name: &str) -> &'static Part {
-        PARTS.iter().find(|part| part.name == name).unwrap()
+    fn component(name: &str) -> &'static Part {
+        PARTS.iter().find(|component| component.name == name).unwrap()
     }
 
     #[test]
@@ -151,21 +160,21 @@ mod tests {
             ("v5.0.0", false),
             ("Segmentation fault", false),
         ] {
-            let folder = tempfile::tempdir().unwrap();
-            program(folder.path(), "helm", prints);
-            let found = find(part("helm"), &[folder.path().to_owned()]);
+            let dir = tempfile::tempdir().unwrap();
+            program(dir.path(), "helm", prints);
+            let found = find(component("helm"), &[dir.path().to_owned()]);
             assert_eq!(found.is_some(), used, "{prints}");
         }
     }
 
     #[test]
     fn a_part_is_used_only_if_it_is_complete() {
-        let folder = tempfile::tempdir().unwrap();
-        let find = || find(part("containerd"), &[folder.path().to_owned()]).map(|found| found.version);
-        program(folder.path(), "containerd", "containerd github.com/containerd/containerd v2.1.0 abc");
-        program(folder.path(), "ctr", "");
+        let dir = tempfile::tempdir().unwrap();
+        let find = || find(component("containerd"), &[dir.path().to_owned()]).map(|found| found.version);
+        program(dir.path(), "containerd", "containerd github.com/containerd/containerd v2.1.0 abc");
+        program(dir.path(), "ctr", "");
         assert_eq!(find(), None);
-        program(folder.path(), "containerd-shim-runc-v2", "");
+        program(dir.path(), "containerd-shim-runc-v2", "");
         assert_eq!(find(), Some(Version(2, 1, 0)));
     }
 }

@@ -1,15 +1,16 @@
-//! Versions, as programs print them.
+//! Parses version numbers from the output of commands.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A version's first three numbers.
+/// A version number, as `(major, minor, patch)`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Version(pub u32, pub u32, pub u32);
 
 impl Version {
-    /// Every version in a text, in order: two or three numbers with dots between them.
+    /// Returns all version numbers in `text`, in order. A version has the form `major.minor` or
+    /// `major.minor.patch`.
     pub(super) fn all_in(text: &str) -> impl DoubleEndedIterator<Item = Self> {
         text.split(|c: char| !c.is_ascii_digit() && c != '.').filter_map(|word| {
             let mut numbers = word.trim_matches('.').split('.').map(str::parse);

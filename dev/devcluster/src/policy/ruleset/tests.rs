@@ -2,13 +2,15 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// The ruleset of node0 for these policies, in a cluster with two pods of `chat` on node0 and one
-/// on node1, and a client in `people` on node1.
+/// Renders node0's ruleset for the given policies in a test cluster.
+///
+/// The namespace `chat` has two pods on node0 and one pod on node1. The namespace `people` has one pod on
+/// node1.
 fn rules_of(policies: &[Value]) -> String {
     rules_with(policies, |ipv4| json!([{"ip": ipv4}]))
 }
 
-/// Like [`rules_of`], with other addresses of the pods.
+/// Like [`ruleset_for`], but `addresses` maps each pod's IPv4 address to its `podIPs` list.
 fn rules_with(policies: &[Value], addresses: impl Fn(&str) -> Value) -> String {
     let pod = |namespace: &str, name: &str, app: &str, node: &str, ip: &str| {
         json!({
@@ -31,7 +33,7 @@ fn rules_with(policies: &[Value], addresses: impl Fn(&str) -> Value) -> String {
         pods: pods.into_iter().map(from).map(Arc::new).collect(),
         namespaces: [namespace("chat"), namespace("people")].into_iter().map(from).map(Arc::new).collect(),
     };
-    ruleset(&view, "node0")
+    render_ruleset(&view, "node0")
 }
 
 fn from<T: serde::de::DeserializeOwned>(value: Value) -> T {
@@ -42,7 +44,9 @@ fn policy(spec: &Value) -> Value {
     json!({"metadata": {"namespace": "chat", "name": "p"}, "spec": spec})
 }
 
-/// The rules of a chain, which must end with a drop; `None` if there is no such chain.
+/// Returns the rules of the named chain, or `None` if the chain does not exist.
+///
+/// Asserts that the last rule is a drop, and omits that rule from the result.
 fn chain<'a>(ruleset: &'a str, name: &str) -> Option<Vec<&'a str>> {
     let start = ruleset.find(&format!("chain {name} {{"))?;
     let body = ruleset[start..].lines().skip(1);

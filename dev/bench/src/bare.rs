@@ -1,6 +1,7 @@
-//! The baseline: a relay that appends every line to a store, follows the store, and sends its entries
-//! to every socket. It has no sessions, no state and no history: the least that a chat over a store has
-//! to do.
+//! A minimal relay that serves as the baseline for stateless rooms.
+//!
+//! The relay appends every received line to a store, and sends every stored line to all sockets. It has no
+//! sessions, state or history, so it does the least work that a chat server backed by a store has to do.
 
 mod jetstream;
 mod postgres;
@@ -21,7 +22,7 @@ const STREAM: &str = "bare";
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// URL of the store, or only the address of a Valkey server.
+    /// URL of the store. For a Valkey server, the address alone is enough.
     #[arg(long)]
     store: String,
     /// Address to listen on.
@@ -29,15 +30,15 @@ pub(crate) struct Options {
     listen: SocketAddr,
 }
 
-/// A connection that writes.
+/// A store connection that appends lines.
 trait Appender {
-    /// Appends lines in one request. Returns when they are stored.
+    /// Appends `lines` in a single request, and blocks until they are stored.
     fn append(&mut self, lines: &[&[u8]]) -> Result<()>;
 }
 
-/// A connection that reads what is stored from now on.
+/// A store connection that receives newly appended lines.
 trait Follower: Send {
-    /// Adds the next lines to `chunk`. May return without any.
+    /// Waits for new lines and appends them to `chunk`. May return without having read any.
     fn read(&mut self, chunk: &mut Vec<u8>) -> Result<()>;
 }
 
@@ -47,7 +48,7 @@ fn appender(store: &str) -> Result<Box<dyn Appender>> {
         Some(("nats", _)) => Box::new(jetstream::Appender::connect(store)?),
         Some(("redis", address)) => Box::new(valkey::Appender::connect(address)?),
         None => Box::new(valkey::Appender::connect(store)?),
-        Some(_) => bail!("--store must begin with redis://, postgresql:// or nats://"),
+        Some(_) => bail!("--store must start with redis://, postgresql:// or nats://"),
     })
 }
 
@@ -57,7 +58,7 @@ fn follower(store: &str) -> Result<Box<dyn Follower>> {
         Some(("nats", _)) => Box::new(jetstream::Follower::connect(store)?),
         Some(("redis", address)) => Box::new(valkey::Follower::connect(address)?),
         None => Box::new(valkey::Follower::connect(store)?),
-        Some(_) => bail!("--store must begin with redis://, postgresql:// or nats://"),
+        Some(_) => bail!("--store must start with redis://, postgresql:// or nats://"),
     })
 }
 
@@ -80,16 +81,17 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         listeners.lock().expect("not poisoned").insert(peer, socket.try_clone()?);
         let store = options.store.clone();
         std::thread::spawn(move || {
-            // It ends with an error when the load generator closes the socket.
+            // An error is expected when the load generator closes the socket.
             let _ = publish(socket, &store);
         });
     }
     Ok(())
 }
 
-/// Appends the lines of a client to the store. Lines that arrived together go in one request.
+/// Reads lines from a client's socket and appends them to the store. Lines that arrive together are sent in a
+/// single request.
 fn publish(mut socket: TcpStream, store: &str) -> Result<()> {
-    // Most clients only listen, and need no connection to the store.
+    // Connect lazily: most clients only listen, and need no connection to the store.
     let mut connection = None;
     let mut buffer = vec![0; 64 << 10];
     let mut rest = Vec::new();

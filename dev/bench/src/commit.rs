@@ -1,5 +1,7 @@
-//! Cost of an acknowledgement: rooms compared with stores that flush as they do, to one disk or to
-//! those of a majority.
+//! The `commit` benchmark: throughput and latency of durable writes.
+//!
+//! Rooms are compared with stores that give the same guarantee: an fsync on one disk, or on a quorum of
+//! disks.
 
 use std::{
     net::SocketAddr,
@@ -33,29 +35,30 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program.
-    #[arg(long, default_value_os_t = crate::chat_node())]
+    /// Path of the `chat-node` binary.
+    #[arg(long, default_value_os_t = crate::default_chat_node_path())]
     chat_node: PathBuf,
-    /// The `nats-server` program, 2.12 or newer. The default is the one in PATH; without any, JetStream is not
-    /// measured.
+    /// Path of the `nats-server` binary, version 2.12 or later. Defaults to a search of PATH. JetStream is
+    /// skipped if the binary is not found.
     #[arg(long)]
     nats_server: Option<PathBuf>,
-    /// The `etcd` program, 3.4 or newer. The default is the one in PATH; without any, etcd is not measured.
+    /// Path of the `etcd` binary, version 3.4 or later. Defaults to a search of PATH. etcd is skipped if the
+    /// binary is not found.
     #[arg(long)]
     etcd: Option<PathBuf>,
-    /// Number of rounds. They are interleaved.
+    /// Number of rounds. Each round measures every system once.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Measure only rows whose name contains this. Can be given several times.
+    /// Measure only the systems whose name contains this text. Can be repeated.
     #[arg(long)]
     only: Vec<String>,
 }
 
-/// Nodes and shards of the rooms whose log is Raft.
+/// Node count and shard count of each Raft room to measure.
 const ROOMS: [(usize, u16); 6] = [(1, 4), (3, 1), (3, 4), (3, 16), (5, 4), (7, 4)];
 const STREAMS: [u16; 2] = [1, 4];
 
-/// A system that is measured.
+/// A system to benchmark.
 #[derive(PartialEq, Eq)]
 enum Subject {
     SingleNode,
@@ -66,7 +69,8 @@ enum Subject {
 }
 
 impl Subject {
-    /// The room that is compared with this system, and the goals of the comparison.
+    /// Returns the chat configuration to compare with this system, and the target throughput and latency
+    /// ratios as text. Returns `None` for Raft rooms.
     fn counterpart(&self) -> Option<(Self, &'static str)> {
         match *self {
             Self::Redis => Some((Self::SingleNode, "1.50, 1.00")),
@@ -78,7 +82,7 @@ impl Subject {
     }
 }
 
-/// Guarantee that an acknowledgement gives.
+/// The durability that a system guarantees when it acknowledges a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Class {
     OneDisk,
@@ -88,7 +92,7 @@ enum Class {
 struct Row {
     name: String,
     subject: Subject,
-    /// By number of messages in flight, then by round.
+    /// The measurements of all rounds, for each concurrency level in `IN_FLIGHT_COUNTS`.
     measurements: [Vec<Measurement>; IN_FLIGHT.len()],
 }
 
@@ -129,7 +133,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         rows.push(Row::new("etcd, three servers".to_owned(), Subject::Etcd { program }));
     }
     for words in &options.only {
-        ensure!(rows.iter().any(|row| row.name.contains(words)), "no row has {words:?} in its name");
+        ensure!(rows.iter().any(|row| row.name.contains(words)), "--only {words:?} matches no system");
     }
     rows.retain(|row| options.only.is_empty() || options.only.iter().any(|words| row.name.contains(words)));
     for round in 0..options.rounds {
@@ -146,7 +150,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
     }
     println!(
-        "Messages of 128 bytes in a closed loop, {} interleaved rounds of 2 s. One client with 1 message in flight, else \
+        "Messages of 128 bytes in a closed loop, {} interleaved rounds of 2 s. One client with 1 message in flight, otherwise \
          {MAX_CLIENTS} clients, spread over the servers. Servers run only while they are measured. Median \
          (lowest–highest).",
         options.rounds
@@ -163,23 +167,24 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Compares two rows by the median of their ratios, which are taken round by round.
-fn compare(ours: &Row, peer: &Row) -> String {
-    let middle = |at: usize, of: fn(&Measurement) -> f64| {
-        let pairs = ours.measurements[at].iter().zip(&peer.measurements[at]);
-        table::median(pairs.map(|(ours, peer)| of(ours) / of(peer)))
+/// Formats the throughput and latency of `row` relative to `reference`, as the median of the per-round
+/// ratios.
+fn compare(row: &Row, reference: &Row) -> String {
+    let median_ratio = |at: usize, metric: fn(&Measurement) -> f64| {
+        let pairs = row.measurements[at].iter().zip(&reference.measurements[at]);
+        table::median(pairs.map(|(row, reference)| metric(row) / metric(reference)))
     };
-    let most = middle(IN_FLIGHT.len() - 1, |measurement| measurement.per_second);
-    let one = middle(0, |measurement| measurement.p50.as_secs_f64());
+    let throughput = median_ratio(IN_FLIGHT.len() - 1, |measurement| measurement.per_second);
+    let latency = median_ratio(0, |measurement| measurement.p50.as_secs_f64());
     format!(
-        "{} compared with {}: {most:.2} times the messages with {} in flight, {one:.2} times the p50 with 1",
-        ours.name,
-        peer.name,
+        "{} compared with {}: {throughput:.2} times the messages with {} in flight, {latency:.2} times the p50 with 1",
+        row.name,
+        reference.name,
         IN_FLIGHT[IN_FLIGHT.len() - 1]
     )
 }
 
-/// The servers of a measured system. They run as long as this value.
+/// The running servers of a system under test. Dropping this value stops them.
 enum Running {
     SingleNode(SingleNode),
     Room(Box<Room>, u16),
@@ -233,7 +238,7 @@ impl Running {
     }
 }
 
-/// A node that keeps the log alone, on its disk.
+/// A standalone chat node that stores its log on the local disk, without Raft.
 struct SingleNode {
     _node: Node,
     _directory: TempDir,
@@ -254,8 +259,8 @@ impl SingleNode {
     }
 }
 
-/// A Markdown table of the rows with this kind of acknowledgement.
-fn render(rows: &[Row], class: Class) -> String {
-    let rows = rows.iter().filter(|row| row.class() == class);
+/// Renders a Markdown table of the systems that have the given durability.
+fn render(rows: &[Row], durability: Class) -> String {
+    let rows = rows.iter().filter(|row| row.class() == durability);
     table::render_closed_loops(rows.map(|row| (row.name.as_str(), &row.measurements)))
 }

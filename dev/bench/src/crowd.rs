@@ -1,5 +1,5 @@
-//! `crowd`: what thousands of people notice when a node of their room is lost, when the room is updated, or when
-//! its store restarts.
+//! The `crowd` benchmark: how thousands of clients are affected by a node failure, a rollout or a store
+//! restart.
 
 mod members;
 
@@ -29,74 +29,79 @@ use crate::{
 };
 
 const SHARDS: u16 = 4;
-/// Connections of one process: many systems allow it 20,000 files.
+/// Maximum number of clients per process. Many systems limit a process to 20,000 open files.
 const CLIENTS_PER_PROCESS: usize = 15_000;
-/// New connections per second at the start, so that it is not a crowd of its own.
+/// Rate at which the clients first connect. It is limited so that the setup is not itself a connection storm.
 const START_PER_SECOND: usize = 1_000;
-/// Time in which everybody has to stay before the event, and after the return.
+/// How long all clients must stay connected for the room to count as stable.
 const CALM: Duration = Duration::from_secs(5);
-/// After this time, a room counts as collapsed.
+/// Maximum time to wait for all clients to be connected.
 const GIVE_UP: Duration = Duration::from_secs(90);
-/// Time in which a frozen node does not run. The others declare it dead, and its clients come back when it does.
+/// How long a node stays frozen. This is long enough for the other nodes to declare it dead, at which point
+/// its clients can reconnect.
 const FROZEN_FOR: Duration = Duration::from_secs(15);
-/// Time until a supervisor starts a killed process again.
+/// Delay before a killed process is restarted, as a supervisor would do.
 const RESTARTED_AFTER: Duration = Duration::from_secs(2);
-/// More messages than all replay buffers together keep, unless this is less than five minutes of them.
+/// Number of messages sent before the measurement to fill the replay buffers, which hold events for resuming
+/// clients.
+///
+/// This exceeds the capacity of all buffers, unless they grow to retain the last five minutes of messages.
 const EARLIER_MESSAGES: usize = 300_000;
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program.
-    #[arg(long, default_value_os_t = crate::chat_node())]
+    /// Path of the `chat-node` binary.
+    #[arg(long, default_value_os_t = crate::default_chat_node_path())]
     chat_node: PathBuf,
-    /// Number of clients. Can be given several times.
+    /// Number of clients. Repeat the option to measure several sizes.
     #[arg(long, default_values_t = [10_000])]
     clients: Vec<usize>,
-    /// Only this event. Can be given several times.
+    /// The disruption to measure. Can be repeated.
     #[arg(long, default_values = ["lost-node", "frozen-node", "rollout", "store-restart"])]
     event: Vec<Event>,
-    /// Where the room keeps its log.
+    /// Where the room stores its log. Can be repeated.
     #[arg(long, default_values = ["store", "nodes"])]
     log: Vec<LogPlace>,
-    /// Nodes of the room.
+    /// Number of chat nodes in the room.
     #[arg(long, default_value_t = 3)]
     nodes: usize,
-    /// Members of each channel; the first one writes.
+    /// Number of clients in each channel. Only the first client sends messages.
     #[arg(long, default_value_t = 20)]
     channel_size: usize,
-    /// Time between two messages of a writer.
+    /// Interval between the messages of each writing client, in milliseconds.
     #[arg(long, default_value_t = 1_000)]
     write_every_ms: u64,
-    /// Clients register again instead of resuming their sessions, as most IRC clients do.
+    /// Make clients register again after a disconnect, as most IRC clients do, instead of resuming their
+    /// sessions.
     #[arg(long)]
     ordinary: bool,
-    /// Begin with empty replay buffers.
+    /// Do not fill the nodes' replay buffers before the measurement.
     #[arg(long)]
     empty_buffers: bool,
-    /// Number of rounds. They are interleaved.
+    /// Number of rounds. Each round measures every configuration once.
     #[arg(long, default_value_t = 1)]
     rounds: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Event {
-    /// A node is killed, and starts again after two seconds.
+    /// A node is killed and restarted after two seconds.
     LostNode,
-    /// A node does not run for 15 s, as if its host were cut off or overloaded.
+    /// A node is frozen for 15 seconds, as if its host were partitioned or overloaded.
     FrozenNode,
-    /// Each node is stopped and started again, one after the other.
+    /// All nodes are restarted, one at a time.
     Rollout,
-    /// The store is killed, and starts again after two seconds.
+    /// The store is killed and restarted after two seconds.
     StoreRestart,
-    /// Nothing happens: shows what the clients cost.
+    /// No disruption. Measures the steady-state resource usage of the nodes.
     Nothing,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum LogPlace {
-    /// A stateless room over Valkey.
+    /// A stateless room that stores its log in Valkey.
     Store,
-    /// A stateful room.
+    /// A stateful room whose nodes replicate the log with Raft.
     Nodes,
 }
 
@@ -115,15 +120,15 @@ impl Event {
 pub(crate) fn run(options: &Options) -> Result<()> {
     println!(
         "{} nodes and all clients on this host. Channels of {}, whose first member writes every {} ms. {}\
-         Clients give a connection four seconds, and try the next node 0.2 s later.\n",
+         Clients time out after four seconds, and try the next node 0.2 s later.\n",
         options.nodes,
         options.channel_size,
         options.write_every_ms,
         if options.empty_buffers { "" } else { "The replay buffers are full. " },
     );
     println!(
-        "| log | clients | event | all back after | others who lost their connection | slowest acknowledgement of \
-         those who stayed | connections per lost one | lost messages |\n|---|---|---|---|---|---|---|---|"
+        "| log | clients | event | all back after | other clients disconnected | slowest acknowledgement of \
+         connected clients | attempts per disconnect | lost messages |\n|---|---|---|---|---|---|---|---|"
     );
     let mut failed = false;
     for _ in 0..options.rounds {
@@ -141,7 +146,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Prints a row of the table. Returns whether the room recovered without loss.
+/// Runs one scenario in a new room and prints its table row. Returns whether the room recovered without
+/// losing messages.
 fn measure(options: &Options, clients: usize, log: LogPlace, event: Event) -> Result<bool> {
     let (mut room, store) = start(options, log)?;
     let measured = measure_in(&mut room, store, options, clients, log, event);
@@ -167,7 +173,7 @@ fn measure_in(
     let start_within = Duration::from_secs_f64(clients as f64 / START_PER_SECOND as f64) + GIVE_UP;
     ensure!(
         crowd.wait_for(all, start_within)?,
-        "only {} of {clients} clients got into the room",
+        "only {} of {clients} clients joined the room",
         crowd.report().here
     );
     let before = crowd.report();
@@ -175,7 +181,7 @@ fn measure_in(
     let used = usage(room)?;
     let began = Instant::now();
     carry_out(event, room, store.as_deref_mut())?;
-    // The effect may come later than the event.
+    // Clients may notice the disruption only after a delay.
     std::thread::sleep(CALM);
     let back = crowd.wait_for(all, GIVE_UP)?;
     let back = back.then(|| crowd.complete_since().saturating_duration_since(began));
@@ -205,16 +211,16 @@ fn measure_in(
     for (id, (cpu, memory)) in used_later {
         let Some((before, _)) = used.get(&id) else { continue };
         let percent = 100.0 * (cpu - *before).as_secs_f64() / elapsed.as_secs_f64();
-        eprintln!("a node that went on: {} MiB, {percent:.0} % of a processor since the event", memory >> 20);
+        eprintln!("surviving node: {} MiB, {percent:.0} % of a core since the event", memory >> 20);
     }
     std::io::stdout().flush()?;
     room.check_no_panic()?;
-    let is_whole =
+    let is_lossless =
         end.faults.check().inspect_err(|faults| eprintln!("{faults}")).is_ok() && end.lost_sessions == 0;
-    Ok(back.is_some() && (options.ordinary || is_whole))
+    Ok(back.is_some() && (options.ordinary || is_lossless))
 }
 
-/// CPU time and memory of each node, by its process.
+/// Returns the CPU time and the memory usage in bytes of each running node, keyed by process ID.
 fn usage(room: &Room) -> Result<BTreeMap<u32, (Duration, u64)>> {
     let ids = (0..room.nodes()).filter_map(|n| room.process(n).ok()).map(Process::id);
     ids.map(|id| Ok((id, (cpu(id)?, memory(id)?)))).collect()
@@ -243,9 +249,9 @@ fn carry_out(event: Event, room: &mut Room, store: Option<&mut (dyn StoreServer 
             room.signal(0, Signal::STOP)?;
             std::thread::sleep(FROZEN_FOR);
             room.signal(0, Signal::CONT)?;
-            // It ends when it learns that it was declared dead.
-            let ended = Instant::now() + RESTARTED_AFTER;
-            while Instant::now() < ended {
+            // The node exits when it learns that it was declared dead.
+            let deadline = Instant::now() + RESTARTED_AFTER;
+            while Instant::now() < deadline {
                 room.restart_ended()?;
                 std::thread::sleep(Duration::from_millis(50));
             }
@@ -271,7 +277,7 @@ fn carry_out(event: Event, room: &mut Room, store: Option<&mut (dyn StoreServer 
     }
 }
 
-/// Writes more messages than the replay buffers keep.
+/// Fills the nodes' replay buffers by sending more messages than they can hold.
 fn fill_buffers(room: &Room) -> Result<()> {
     const WRITERS: usize = 16;
     std::thread::scope(|scope| {
@@ -285,19 +291,20 @@ fn fill_buffers(room: &Room) -> Result<()> {
     })
 }
 
-/// Writes messages to a channel of its own.
-fn talk(node: SocketAddr, number: usize, messages: usize) -> Result<()> {
+/// Connects a client and sends `message_count` messages to a channel that no other client uses.
+fn talk(node: SocketAddr, writer_index: usize, message_count: usize) -> Result<()> {
     const AT_ONCE: usize = 500;
-    let mut connection = irc::join(node, &format!("early{number}"), &format!("#early{number}"), Echo::Off)?;
-    let said = format!("PRIVMSG #early{number} :earlier\r\n").repeat(AT_ONCE);
-    for part in 0..messages / AT_ONCE {
-        connection.queue(&format!("{said}PING part{part}\r\n"));
+    let mut connection =
+        irc::join(node, &format!("early{writer_index}"), &format!("#early{writer_index}"), Echo::Off)?;
+    let batch = format!("PRIVMSG #early{writer_index} :earlier\r\n").repeat(AT_ONCE);
+    for part in 0..message_count / AT_ONCE {
+        connection.queue(&format!("{batch}PING part{part}\r\n"));
         connection.wait_for_line(&format!("part{part}"), Duration::from_secs(60))?;
     }
     Ok(())
 }
 
-/// All client processes.
+/// The child processes that simulate the clients.
 struct Crowd(Vec<ClientProcess>);
 
 struct ClientProcess {
@@ -309,17 +316,17 @@ struct ClientProcess {
 
 struct Latest {
     report: Report,
-    /// Since when all clients of the process are in the room, as far as is known.
+    /// The last time at which the process reported that not all of its clients were connected.
     complete_since: Instant,
-    /// Since [`Crowd::forget_slowest`].
+    /// Highest acknowledgement latency since the last reset, in milliseconds.
     slowest_ms: u64,
 }
 
 impl Crowd {
     fn start(room: &Room, clients: usize, options: &Options) -> Result<Self> {
-        // Members of a channel are in one process.
+        // Round down, so that all members of a channel are in the same process.
         let per_process = CLIENTS_PER_PROCESS / options.channel_size * options.channel_size;
-        ensure!(per_process > 0, "a channel can have {CLIENTS_PER_PROCESS} members here");
+        ensure!(per_process > 0, "--channel-size must be at most {CLIENTS_PER_PROCESS}");
         let processes = clients.div_ceil(per_process);
         let nodes: Vec<_> = (0..room.nodes()).map(|n| room.irc(n).to_string()).collect();
         let start = |process: usize| {
@@ -338,7 +345,7 @@ impl Crowd {
         Ok(Self((0..processes).map(start).collect::<Result<_>>()?))
     }
 
-    /// The sum of what all processes have reported last.
+    /// Returns the sum of the latest reports of all client processes.
     fn report(&self) -> Report {
         self.0.iter().fold(Report::default(), |sum, process| {
             let report = process.latest().report.clone();
@@ -358,12 +365,13 @@ impl Crowd {
         self.0.iter().map(|process| process.latest().complete_since).max().expect("there is a process")
     }
 
-    /// Waits until so many clients are in the room, and stay there. Returns whether they do in time.
-    fn wait_for(&self, clients: u64, within: Duration) -> Result<bool> {
-        let deadline = Instant::now() + within;
+    /// Waits until `clients` clients have stayed connected for [`STABILITY_PERIOD`]. Returns `false` if some
+    /// are still disconnected after `timeout`.
+    fn wait_for(&self, clients: u64, timeout: Duration) -> Result<bool> {
+        let deadline = Instant::now() + timeout;
         loop {
             if self.0.iter().any(|process| process.reader.as_ref().is_none_or(JoinHandle::is_finished)) {
-                bail!("a client process has ended");
+                bail!("a client process exited unexpectedly");
             }
             let is_complete = self.report().here == clients;
             if is_complete && self.complete_since().elapsed() > CALM {
@@ -384,7 +392,7 @@ impl Crowd {
         self.0.iter().map(|process| process.latest().slowest_ms).max().unwrap_or_default()
     }
 
-    /// Ends the clients after their last messages, and returns what they have counted.
+    /// Stops the client processes once their last messages have arrived, and returns the final report.
     fn end(mut self) -> Result<Report> {
         self.0.iter_mut().for_each(|process| drop(process.input.take()));
         for process in &mut self.0 {

@@ -1,5 +1,7 @@
-//! A cluster of three etcd servers, and as much of gRPC as putting values needs. The same generator
-//! writes to all systems, so that none of them pays for a heavier client on the same cores.
+//! A three-server etcd cluster, and a minimal gRPC client that can only put values.
+//!
+//! The custom client lets all systems use the same load generator, so that no system has to share its cores
+//! with a more expensive client.
 
 use std::{collections::BTreeSet, net::SocketAddr, path::Path, process::Command};
 
@@ -11,7 +13,7 @@ use crate::load::{TEXT_BYTES, closed_loop::Protocol, connection::Connection, wri
 
 pub(crate) const SERVERS: usize = 3;
 
-/// The servers end when this value is dropped.
+/// A local etcd cluster. Dropping it stops the servers.
 pub(crate) struct Cluster {
     _processes: Vec<Process>,
     _directory: TempDir,
@@ -19,11 +21,11 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the servers with etcd's defaults: they flush before they acknowledge.
+    /// Starts the servers with etcd's default settings, which fsync each write before acknowledging it.
     pub(crate) fn start(program: &Path) -> Result<Self> {
         let directory = tempfile::tempdir()?;
-        let places: Vec<_> = (0..SERVERS).map(|_| (reserve(), reserve())).collect();
-        let all = places.iter().enumerate().map(|(n, (_, peer))| format!("n{n}=http://{peer}"));
+        let addresses: Vec<_> = (0..SERVERS).map(|_| (reserve(), reserve())).collect();
+        let all = addresses.iter().enumerate().map(|(n, (_, peer))| format!("n{n}=http://{peer}"));
         let all = all.collect::<Vec<_>>().join(",");
         let start = |(n, (client, peer)): (usize, &(SocketAddr, SocketAddr))| {
             let name = format!("n{n}");
@@ -37,19 +39,19 @@ impl Cluster {
             command.args(["--initial-cluster", &all, "--log-level", "error"]);
             Process::start(&mut command)
         };
-        let processes = places.iter().enumerate().map(start).collect::<Result<_>>()?;
-        let servers: Vec<_> = places.iter().map(|(client, _)| *client).collect();
+        let processes = addresses.iter().enumerate().map(start).collect::<Result<_>>()?;
+        let servers: Vec<_> = addresses.iter().map(|(client, _)| *client).collect();
         for server in &servers {
             wait_until("etcd has a leader", || {
-                let answer = Admin::at(*server).get("/health").ok()?;
-                answer.contains("\"true\"").then_some(())
+                let response = Admin::at(*server).get("/health").ok()?;
+                response.contains("\"true\"").then_some(())
             })?;
         }
         Ok(Self { _processes: processes, _directory: directory, servers })
     }
 }
 
-/// Frames of HTTP/2 (RFC 9113, section 6).
+/// HTTP/2 frame types (RFC 9113, section 6).
 #[derive(Clone, Copy)]
 enum Frame {
     Data = 0,
@@ -65,8 +67,8 @@ const END_STREAM: u8 = 1;
 const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
 const FRAME_HEAD: usize = 9;
-/// Bytes that a server may send before it is allowed more, over all streams. Replies to puts stay
-/// far below.
+/// Increment of the HTTP/2 connection's flow-control window, in bytes. It is large enough that the responses
+/// of a run never exhaust the window.
 const WINDOW: u32 = (1 << 30) - 1;
 
 fn frame(kind: Frame, flags: u8, stream: u32, body: &[u8], out: &mut Vec<u8>) {
@@ -77,21 +79,21 @@ fn frame(kind: Frame, flags: u8, stream: u32, body: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(body);
 }
 
-/// Puts a value under a new key for each message.
+/// A load generator protocol that stores each message in etcd under a new key.
 pub(crate) struct Puts {
-    /// Headers of every request. Nothing in them is indexed (RFC 7541), so that no table has to be
-    /// kept.
+    /// The HPACK-encoded headers of every request. They avoid indexing (RFC 7541), so no dynamic table is
+    /// needed.
     headers: Vec<u8>,
-    /// Puts without an acknowledgement, by client.
+    /// For each client, the sequence numbers of its unacknowledged put requests.
     in_flight: Vec<BTreeSet<u32>>,
-    /// First and last revision of the store. Each put creates one.
+    /// The lowest and highest etcd revision seen in responses. Each put creates one revision.
     revisions: Option<(u64, u64)>,
 }
 
 impl Puts {
     pub(crate) fn for_clients(clients: usize) -> Self {
-        // :method POST, :scheme http, :path, :authority, content-type. The static table has the
-        // names, and two of the values.
+        // Encodes `:method POST`, `:scheme http`, `:path`, `:authority` and `content-type`. The HPACK static
+        // table contains these names and the first two values.
         let mut headers = vec![0x83, 0x86];
         let mut add = |name: &[u8], value: &str| {
             headers.extend_from_slice(name);
@@ -114,9 +116,9 @@ impl Puts {
     }
 }
 
-/// Writes a protobuf field of bytes.
-fn field(number: u8, value: &[u8], out: &mut Vec<u8>) {
-    out.push(number << 3 | 2);
+/// Appends a length-delimited protobuf field to `out`.
+fn field(field_number: u8, value: &[u8], out: &mut Vec<u8>) {
+    out.push(field_number << 3 | 2);
     let mut length = value.len();
     while length > 0x7f {
         out.push((length & 0x7f) as u8 | 0x80);
@@ -144,31 +146,33 @@ impl Protocol for Puts {
 
     fn read(&mut self, client: usize, connection: &mut Connection, numbers: &mut Vec<u32>) -> Result<()> {
         let Connection { received, unsent: out, .. } = connection;
-        let mut taken = 0;
-        while let Some(head) = received.get(taken..taken + FRAME_HEAD) {
+        let mut consumed = 0;
+        while let Some(head) = received.get(consumed..consumed + FRAME_HEAD) {
             let length = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
             let (kind, flags) = (head[3], head[4]);
             let number = u32::from_be_bytes([head[5], head[6], head[7], head[8]]) / 2;
-            let Some(body) = received.get(taken + FRAME_HEAD..taken + FRAME_HEAD + length) else { break };
+            let Some(body) = received.get(consumed + FRAME_HEAD..consumed + FRAME_HEAD + length) else {
+                break;
+            };
             if kind == Frame::Data as u8 && !body.is_empty() {
-                ensure!(self.in_flight[client].remove(&number), "put {number} was answered twice");
+                ensure!(self.in_flight[client].remove(&number), "put {number} was acknowledged twice");
                 let revision = revision(body).context("the reply to a put has no revision")?;
                 let (first, last) = self.revisions.get_or_insert((revision, revision));
                 (*first, *last) = (revision.min(*first), revision.max(*last));
                 numbers.push(number);
             } else if kind == Frame::Headers as u8 && flags & END_STREAM != 0 {
-                // A reply with an error has no other frame.
-                ensure!(!self.in_flight[client].contains(&number), "put {number} was refused");
+                // An error response consists of a HEADERS frame only.
+                ensure!(!self.in_flight[client].contains(&number), "put {number} was rejected");
             } else if kind == Frame::Reset as u8 || kind == Frame::GoAway as u8 {
-                bail!("the server refused a put: {}", String::from_utf8_lossy(body));
+                bail!("the server rejected a put: {}", String::from_utf8_lossy(body));
             } else if kind == Frame::Settings as u8 && flags & ACK == 0 {
                 frame(Frame::Settings, ACK, 0, &[], out);
             } else if kind == Frame::Ping as u8 && flags & ACK == 0 {
                 frame(Frame::Ping, ACK, 0, body, out);
             }
-            taken += FRAME_HEAD + length;
+            consumed += FRAME_HEAD + length;
         }
-        received.drain(..taken);
+        received.drain(..consumed);
         Ok(())
     }
 
@@ -176,15 +180,16 @@ impl Protocol for Puts {
         Some(self.revisions.map_or(0, |(first, last)| last - first + 1))
     }
 
-    /// Each put is a request of its own.
+    /// Returns `false`, because each put is an independent request that may complete out of order.
     fn keeps_order(&self) -> bool {
         false
     }
 }
 
-/// Extracts the store's revision from `PutResponse { header: { cluster_id, member_id, revision, … }
-/// }`, which follows gRPC's five bytes.
+/// Extracts `header.revision` from a gRPC message that contains an etcd `PutResponse`. Returns `None` if the
+/// field is missing.
 fn revision(message: &[u8]) -> Option<u64> {
+    // Skip the 5-byte gRPC prefix, and the tag and length of the `header` field.
     let mut header = message.get(7..)?.iter();
     while let Some(key) = header.next() {
         let mut value = 0;

@@ -1,5 +1,5 @@
-//! Failover of a stateful room: measures how long writers wait when the node that leads the most
-//! shards is lost.
+//! The `failover` benchmark: how long writes pause when a stateful room loses the node that leads the most
+//! shards.
 
 use std::{
     fmt::Write,
@@ -23,27 +23,27 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program.
-    #[arg(long, default_value_os_t = crate::chat_node())]
+    /// Path of the `chat-node` binary.
+    #[arg(long, default_value_os_t = crate::default_chat_node_path())]
     chat_node: PathBuf,
-    /// Nodes of the room: 3, 5 or 7.
-    #[arg(long, default_value_t = 3, value_parser = nodes)]
+    /// Number of chat nodes in the room: 3, 5 or 7.
+    #[arg(long, default_value_t = 3, value_parser = parse_node_count)]
     nodes: usize,
-    /// Number of rounds. They are interleaved.
+    /// Number of rounds. Each round injects every fault once.
     #[arg(long, default_value_t = 10)]
     rounds: usize,
-    /// Channel shards. Each has a writer on each of the other nodes.
+    /// Number of channel shards. Every healthy node has one writing client per shard.
     #[arg(long, default_value_t = 4)]
     shards: u16,
-    /// Milliseconds between two messages of a writer.
+    /// Interval between the messages of each writing client, in milliseconds.
     #[arg(long, default_value_t = 5)]
     every: u64,
 }
 
-pub(crate) fn nodes(text: &str) -> Result<usize, String> {
+pub(crate) fn parse_node_count(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(nodes @ (3 | 5 | 7)) => Ok(nodes),
-        _ => Err("give 3, 5 or 7 nodes".to_owned()),
+        _ => Err("the number of nodes must be 3, 5 or 7".to_owned()),
     }
 }
 
@@ -74,17 +74,17 @@ impl Fault {
     }
 }
 
-/// Time before the fault. The pauses of the writers in it are the baseline.
+/// How long the load runs before the fault is injected, to measure a baseline.
 const BASELINE: Duration = Duration::from_secs(2);
-/// Minimum time for which the node is down.
+/// Minimum time for which the failed node stays down.
 const DOWNTIME: Duration = Duration::from_secs(3);
 
-/// Longest time between two acknowledgements of a writer, taken over all writers.
+/// The longest gap between two acknowledgements of any writing client, for each phase of a failover.
 struct Pauses {
     before: Duration,
-    /// While the node was down.
+    /// The longest pause while the node was down.
     at_fault: Duration,
-    /// From the return of the node until it has every entry and leads its shards again.
+    /// The longest pause while the node caught up and regained leadership of its shards.
     at_return: Duration,
 }
 
@@ -100,7 +100,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let leaders = room.wait_leaders_stable()?;
     let mut rows = FAULTS.map(|fault| Row { fault, runs: Vec::new(), sent: 0, refused: 0 });
     for round in 0..options.rounds {
-        // The order changes, so that no fault always follows the same one.
+        // Rotate the order of the faults in each round, to reduce ordering effects.
         for turn in 0..FAULTS.len() {
             let row = &mut rows[(round + turn) % FAULTS.len()];
             let tag = format!("r{round}t{turn}");
@@ -121,7 +121,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     println!(
         "{} nodes that replicate the log, {} channel shards and the directory. Every node but the one with the fault has a \
-         writer for each shard, which sends a message of 128 bytes every {} ms, whatever comes back. {} interleaved \
+         writer for each shard, which sends a message of 128 bytes every {} ms, in an open loop. {} interleaved \
          rounds. A pause is the time between two acknowledgements of a writer; each round counts with its longest. Pauses \
          as p50, p99, longest, in ms.\n",
         options.nodes, options.shards, options.every, options.rounds
@@ -130,7 +130,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Injects one fault, and waits until everything is as it was before.
+/// Injects one fault under load, waits for the room to recover, and returns the measurements.
 fn inject_fault(
     room: &mut Room,
     leaders: &[usize],
@@ -140,43 +140,45 @@ fn inject_fault(
 ) -> Result<(Pauses, Outcome)> {
     let victim = busiest_leader(leaders, room.nodes());
     let writers = join_writers(room, victim, options.shards, tag)?;
-    let apart = Duration::from_millis(options.every) / u32::try_from(writers.len())?;
+    let interval = Duration::from_millis(options.every) / u32::try_from(writers.len())?;
     let stop = AtomicBool::new(false);
     let (outcome, times) = std::thread::scope(|scope| {
-        let writing = scope.spawn(|| open_loop::run(&writers, apart, |_| !stop.load(Ordering::Relaxed)));
+        let writing = scope.spawn(|| open_loop::run(&writers, interval, |_| !stop.load(Ordering::Relaxed)));
         let times = fault_and_recover(room, leaders, victim, fault);
         stop.store(true, Ordering::Relaxed);
         (writing.join().expect("the writers do not panic"), times)
     });
     drop(writers);
-    let [began, faulted, back, ended] = times?;
+    let Timeline { started, faulted, restarted, recovered } = times?;
     let outcome = outcome.with_context(|| fault.name())?;
     room.wait_replicas_equal()?;
     let worst = |of: &dyn Fn(&[Instant]) -> Option<Duration>| -> Result<Duration> {
         let pauses: Option<Vec<_>> = outcome.acknowledged.iter().map(|times| of(times)).collect();
         pauses.and_then(|pauses| pauses.into_iter().max()).context("a writer had no acknowledgement in time")
     };
-    let alone = |acknowledged: &[Instant]| {
+    let before_fault = |acknowledged: &[Instant]| {
         let before = acknowledged.partition_point(|at| *at < faulted);
-        longest(&acknowledged[..before], began, faulted)
+        longest(&acknowledged[..before], started, faulted)
     };
     let pauses = Pauses {
-        before: worst(&alone)?,
-        at_fault: worst(&|acknowledged| longest(acknowledged, faulted, back))?,
-        at_return: worst(&|acknowledged| longest(acknowledged, back, ended))?,
+        before: worst(&before_fault)?,
+        at_fault: worst(&|acknowledged| longest(acknowledged, faulted, restarted))?,
+        at_return: worst(&|acknowledged| longest(acknowledged, restarted, recovered))?,
     };
     Ok((pauses, outcome))
 }
 
-/// Returns the times at which the writers began, the fault began, the node came back, and
-/// everything was as before.
-fn fault_and_recover(
-    room: &mut Room,
-    leaders: &[usize],
-    victim: usize,
-    fault: Fault,
-) -> Result<[Instant; 4]> {
-    let began = Instant::now();
+/// The times at which the phases of a failover started.
+struct Timeline {
+    started: Instant,
+    faulted: Instant,
+    restarted: Instant,
+    recovered: Instant,
+}
+
+/// Injects `fault` into the node `victim`, brings the node back, and waits until `leaders` lead the shards again.
+fn fault_and_recover(room: &mut Room, leaders: &[usize], victim: usize, fault: Fault) -> Result<Timeline> {
+    let started = Instant::now();
     std::thread::sleep(BASELINE);
     let faulted = Instant::now();
     match fault {
@@ -189,7 +191,7 @@ fn fault_and_recover(
     if fault == Fault::Stopped {
         room.wait_ended(victim)?;
     }
-    let back = Instant::now();
+    let restarted = Instant::now();
     match fault {
         Fault::Killed | Fault::Stopped => room.start_node(victim)?,
         Fault::Frozen => room.signal(victim, Signal::CONT)?,
@@ -197,18 +199,20 @@ fn fault_and_recover(
     room.wait_settled()?;
     room.wait_led_by(leaders)?;
     std::thread::sleep(Duration::from_millis(500));
-    Ok([began, faulted, back, Instant::now()])
+    Ok(Timeline { started, faulted, restarted, recovered: Instant::now() })
 }
 
-/// The node that leads the most channel shards. Of several, the one that also leads the directory,
-/// else the first.
+/// Returns the index of the node that leads the most channel shards.
+///
+/// `leaders` holds the leader of each shard, starting with the directory shard. Ties go to the leader of the
+/// directory shard, and then to the lowest index.
 pub(crate) fn busiest_leader(leaders: &[usize], nodes: usize) -> usize {
     let led = |node: usize| leaders[1..].iter().filter(|leader| **leader == node).count();
     let rank = |node: &usize| (led(*node), leaders[0] == *node, nodes - node);
     (0..nodes).max_by_key(rank).unwrap_or_default()
 }
 
-/// A channel in each shard, and a writer for it on each node but the victim.
+/// Connects one writing client per shard to every node except `victim`.
 fn join_writers(room: &Room, victim: usize, shards: u16, tag: &str) -> Result<Vec<Client>> {
     let mut writers = Vec::new();
     for node in (0..room.nodes()).filter(|node| *node != victim) {
@@ -221,8 +225,7 @@ fn join_writers(room: &Room, victim: usize, shards: u16, tag: &str) -> Result<Ve
     Ok(writers)
 }
 
-/// The longest time between two acknowledgements that lies at least in part between `from` and
-/// `to`.
+/// Returns the longest gap between consecutive acknowledgements that overlaps the interval `from..to`.
 fn longest(acknowledged: &[Instant], from: Instant, to: Instant) -> Option<Duration> {
     let pairs = acknowledged.windows(2).filter(|pair| pair[1] > from && pair[0] < to);
     pairs.map(|pair| pair[1] - pair[0]).max()
@@ -230,7 +233,7 @@ fn longest(acknowledged: &[Instant], from: Instant, to: Instant) -> Option<Durat
 
 fn render(rows: &[Row]) -> String {
     let mut out = String::from(
-        "| the node is | pause at the fault | goal | after its return | before the fault | messages | refused | lost | duplicated |\n\
+        "| the node is | pause at the fault | goal | after its return | before the fault | messages | rejected | lost | duplicated |\n\
          |---|---|---|---|---|---|---|---|---|\n",
     );
     for Row { fault, runs, sent, refused } in rows {
@@ -242,7 +245,7 @@ fn render(rows: &[Row]) -> String {
         };
         let (at_fault, at_return, before) =
             (of(|run| run.at_fault), of(|run| run.at_return), of(|run| run.before));
-        // The command fails if a message is lost or duplicated.
+        // The last two columns are always 0, because a lost or duplicated message fails the benchmark.
         writeln!(
             out,
             "| {} | {at_fault} | {} | {at_return} | {before} | {sent} | {refused} | 0 | 0 |",
@@ -275,6 +278,6 @@ mod tests {
     #[test]
     fn the_busiest_leader_has_the_most_channel_shards() {
         assert_eq!(busiest_leader(&[0, 1, 1, 2, 0], 3), 1);
-        assert_eq!(busiest_leader(&[2, 0, 1, 2, 0, 1, 2], 3), 2, "the directory decides");
+        assert_eq!(busiest_leader(&[2, 0, 1, 2, 0, 1, 2], 3), 2, "the directory shard breaks the tie");
     }
 }

@@ -1,6 +1,7 @@
-//! One message to many sockets: a chat node, compared with a bare loop, Redis, NATS and ngircd.
+//! The `fanout` benchmark: delivery of each message to many sockets.
 //!
-//! `servers.rs` starts them, `floor.rs` is the bare loop, and `tls.rs` has their certificates.
+//! A chat node is compared with a bare copy loop, Redis, NATS and ngircd. `servers.rs` starts the servers,
+//! `bare_loop.rs` implements the copy loop, and `tls.rs` issues the certificates.
 
 pub(crate) mod floor;
 mod servers;
@@ -29,40 +30,43 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program.
-    #[arg(long, default_value_os_t = crate::chat_node())]
+    /// Path of the `chat-node` binary.
+    #[arg(long, default_value_os_t = crate::default_chat_node_path())]
     chat_node: PathBuf,
-    /// Another `chat-node` program, which is measured in turn with the first.
+    /// Path of a second `chat-node` binary to compare with.
     #[arg(long)]
     baseline: Option<PathBuf>,
-    /// The `nats-server` program, 2.11 or newer. The default is the one in PATH; without any, NATS is not measured.
+    /// Path of the `nats-server` binary, version 2.11 or later. Defaults to a search of PATH. NATS is skipped
+    /// if the binary is not found.
     #[arg(long)]
     nats_server: Option<PathBuf>,
-    /// The `ngircd` program, 26 or newer. The default is the one in PATH; without any, ngircd is not measured.
+    /// Path of the `ngircd` binary, version 26 or later. Defaults to a search of PATH. ngircd is skipped if
+    /// the binary is not found.
     #[arg(long)]
     ngircd: Option<PathBuf>,
-    /// Measure only the bare loop and rows whose name contains this. Can be given several times.
+    /// Measure only the servers whose name contains this text. Can be repeated. The bare loop is always
+    /// measured.
     #[arg(long)]
     only: Vec<String>,
-    /// How the clients connect.
+    /// Comma-separated list of the transports to measure.
     #[arg(long, value_delimiter = ',', default_value = "tcp,websocket,tls")]
     transport: Vec<Transport>,
-    /// The kinds of load.
+    /// Comma-separated list of the load models to measure.
     #[arg(long = "loop", value_delimiter = ',', default_value = "open,closed")]
     loops: Vec<Loop>,
-    /// Clients that get every message.
+    /// Number of clients that receive every message.
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u16).range(1..10_000))]
     readers: u16,
-    /// Messages in flight in the closed loop.
+    /// Number of messages in flight under closed-loop load.
     #[arg(long, default_value_t = 64, value_parser = value_parser!(u32).range(1..=4_096))]
     window: u32,
-    /// Messages per second in the open loop.
+    /// Messages per second under open-loop load.
     #[arg(long, default_value_t = 500, value_parser = value_parser!(u32).range(1..))]
     rate: u32,
-    /// Number of rounds. They are interleaved.
+    /// Number of rounds. Each round measures every server once.
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u16).range(1..))]
     rounds: u16,
-    /// Milliseconds of each run.
+    /// Duration of each run, in milliseconds.
     #[arg(long, default_value_t = 2_000, value_parser = value_parser!(u64).range(1..=600_000))]
     milliseconds: u64,
 }
@@ -87,13 +91,13 @@ impl Transport {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Loop {
-    /// Messages at fixed times.
+    /// Send messages at a fixed rate.
     Open,
-    /// As many messages as the slowest reader gets.
+    /// Send messages as fast as the slowest reader receives them.
     Closed,
 }
 
-/// A server is quiet when it has used less than a tenth of a core for this time.
+/// Sampling period for detecting that a server is idle, meaning that it uses less than 10 % of a core.
 const QUIET: Duration = Duration::from_millis(10);
 
 struct Row<'a> {
@@ -102,7 +106,7 @@ struct Row<'a> {
     clients: Vec<Client>,
 }
 
-/// The figures of one run. The first is compared with that of the bare loop.
+/// The three metrics of one run, in column order. The first metric is also reported relative to the baseline.
 type Figures = [f64; 3];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
@@ -129,7 +133,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// The servers with their names, the bare loop first.
+/// Returns the name and kind of each server to measure, starting with the bare loop baseline.
 fn kinds(options: &Options) -> Result<Vec<(String, Kind)>> {
     let mut all = vec![("bare loop".to_owned(), Kind::Floor)];
     for (name, program) in [("chat node", Some(&options.chat_node)), ("baseline", options.baseline.as_ref())]
@@ -144,7 +148,7 @@ fn kinds(options: &Options) -> Result<Vec<(String, Kind)>> {
     all.extend(find(&options.nats_server, "nats-server").map(|found| ("NATS".to_owned(), Kind::Nats(found))));
     all.extend(find(&options.ngircd, "ngircd").map(|found| ("ngircd".to_owned(), Kind::Ngircd(found))));
     for words in &options.only {
-        ensure!(all.iter().any(|(name, _)| name.contains(words)), "no row has {words:?} in its name");
+        ensure!(all.iter().any(|(name, _)| name.contains(words)), "--only {words:?} matches no server");
     }
     let is_wanted =
         |name: &str| options.only.is_empty() || options.only.iter().any(|words| name.contains(words));
@@ -168,16 +172,16 @@ fn print_table(rows: &[Row<'_>], transport: Transport, load: Loop, options: &Opt
         ),
     };
     let title = format!("{}, {title}", transport.name());
-    let figures = in_turns(&title, rows, options.rounds, |row| {
+    let results = in_turns(&title, rows, options.rounds, |row| {
         row.measure(load, options).with_context(|| format!("{title}: {}", row.name))
     })?;
     println!("\n{title}:\n");
     println!("| | {} | times the bare loop's | {} | {} | MiB (PSS) |", first.0, second.0, third.0);
     println!("|---|---|---|---|---|---|");
-    for (row, rounds) in rows.iter().zip(&figures) {
+    for (row, rounds) in rows.iter().zip(&results) {
         let of = |column: usize, digits| cell(rounds.iter().map(|round| round[column]), digits);
         let (first, second, third) = (of(0, first.1), of(1, second.1), of(2, third.1));
-        let ratio = cell(rounds.iter().zip(&figures[0]).map(|(own, floor)| own[0] / floor[0]), 2);
+        let ratio = cell(rounds.iter().zip(&results[0]).map(|(own, baseline)| own[0] / baseline[0]), 2);
         let mebibytes = memory(row.server.process.id())? >> 20;
         println!("| {} | {first} | {ratio} | {second} | {third} | {mebibytes} |", row.name);
     }
@@ -188,7 +192,7 @@ impl<'a> Row<'a> {
     fn start(name: &'a str, kind: &Kind, transport: Transport, options: &Options) -> Result<Self> {
         let server = Server::start(kind.clone(), transport)?;
         let clients = server.join(options.readers)?;
-        // Reads the lines about others who have joined.
+        // A short warm-up run drains the JOIN notifications about other clients.
         window::run(&clients, options.window, Duration::ZERO)?;
         Ok(Self { name, server, clients })
     }
@@ -197,9 +201,9 @@ impl<'a> Row<'a> {
         let (time, before) = (Duration::from_millis(options.milliseconds), self.usage()?);
         match load {
             Loop::Open => {
-                let apart = Duration::from_secs(1) / options.rate;
-                let outcome = open_loop::run(&self.clients, apart, |sent| apart * sent < time)?;
-                ensure!(outcome.refused == 0, "the server refused {} messages", outcome.refused);
+                let interval = Duration::from_secs(1) / options.rate;
+                let outcome = open_loop::run(&self.clients, interval, |sent| interval * sent < time)?;
+                ensure!(outcome.refused == 0, "the server rejected {} messages", outcome.refused);
                 let cpu = self.cpu_until_quiet(&before)?.as_secs_f64() / outcome.latencies.len() as f64;
                 let [p50, p99] = percentiles(outcome.latencies).context("nothing was delivered")?;
                 Ok([cpu * 1e6, p50.as_secs_f64() * 1e3, p99.as_secs_f64() * 1e3])
@@ -221,12 +225,15 @@ impl<'a> Row<'a> {
         Usage::of(&[self.server.process.id()])
     }
 
-    /// Work that a run leaves behind, such as a snapshot, counts for this server and must not slow down the next.
+    /// Waits until the server is idle, and returns the CPU time that it has used since `before`.
+    ///
+    /// Waiting charges deferred work, such as a snapshot, to this server and keeps it from slowing down the
+    /// next run.
     fn cpu_until_quiet(&self, before: &Usage) -> Result<Duration> {
-        Deadline::after(PATIENCE).retry("the server is quiet", || {
+        Deadline::after(PATIENCE).retry("the server is idle", || {
             let earlier = self.usage()?;
             sleep(QUIET);
-            ensure!(self.usage()?.since(&earlier).cpu() < QUIET / 10, "it still uses the CPU");
+            ensure!(self.usage()?.since(&earlier).cpu() < QUIET / 10, "the server is still using the CPU");
             Ok(earlier.since(before).cpu())
         })
     }

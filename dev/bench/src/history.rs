@@ -1,5 +1,7 @@
-//! A node with a long history under a memory limit: its memory, its start, old pages, searches, space, backup and restore, and
-//! on Raft new members and a rescue.
+//! The `history` benchmark: a node with a long message history under a memory limit.
+//!
+//! It measures memory usage, startup time, history queries, searches, disk usage, backup and restore. With
+//! Raft, it also measures adding members and an unsafe recovery.
 
 mod backup;
 mod members;
@@ -31,38 +33,40 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program.
-    #[arg(long, default_value_os_t = crate::chat_node())]
+    /// Path of the `chat-node` binary.
+    #[arg(long, default_value_os_t = crate::default_chat_node_path())]
     chat_node: PathBuf,
-    /// Where the log is. If omitted, in Raft on the node's disk.
+    /// The external store for the log. If omitted, the node uses Raft on its local disk.
     #[arg(long)]
     store: Option<StoreKind>,
-    /// Messages in the room's history. A first row is measured at a tenth of them.
+    /// Number of messages to write. An additional measurement is taken after a tenth of them.
     #[arg(long, default_value_t = 10_000_000)]
     messages: usize,
-    /// Memory limit of the node, the backup and the restore, each in a cgroup. Needs root; 0 for none.
+    /// Memory limit in MiB for each of the node, backup and restore processes. Requires root to create a
+    /// cgroup. Use 0 for no limit.
     #[arg(long, default_value_t = 256)]
     memory_mib: u64,
-    /// The accounts stay in their channels while they are not connected, so that the room has 10,000 users.
+    /// Keep accounts in their channels while they are disconnected, so that the room has 10,000 users.
     #[arg(long)]
     always_on: bool,
-    /// End with searches in a room of four nodes, each with the history of one shard, instead of new members and a rescue.
+    /// Finally split the history across four nodes and repeat the searches. This replaces the measurement of
+    /// new members and unsafe recovery.
     #[arg(long, conflicts_with = "store")]
     split: bool,
-    /// Fail if a start takes more than 5 s, or the 99th percentile of the pages more than 20 ms, or if the segments
-    /// have more than 100 bytes for a message, or if a search takes more than 300 ms.
+    /// Fail if a result exceeds its limit: 5 s for startup, 20 ms for the p99 latency of a history page, 100
+    /// bytes of segment storage per message, or 300 ms for a search.
     #[arg(long)]
     check: bool,
 }
 
 const SHARDS: u16 = 4;
-/// Accounts that are connected at a time, so that each channel has two writers.
+/// Number of clients that are connected at the same time, chosen so that each channel has two writers.
 const WRITERS: usize = 100;
-/// Messages that each writer sends before it reads their acknowledgements.
+/// Number of messages that each writer sends before it waits for acknowledgements.
 const AT_ONCE: usize = 20;
 const PAGES: usize = 500;
 const PAGE_MESSAGES: usize = 50;
-/// Longest time for a step that copies all history.
+/// Timeout for an operation that copies the entire history, such as a backup.
 const ENDS_WITHIN: Duration = Duration::from_mins(20);
 
 pub(crate) fn run(options: &Options) -> Result<()> {
@@ -91,8 +95,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let log = room.log_text(0).unwrap_or_default();
         let lines: Vec<_> = log.lines().collect();
         let last = lines[lines.len().saturating_sub(10)..].join("\n");
-        let end = room.exit_status(0).map_or("runs".to_owned(), |status| format!("has ended with {status}"));
-        format!("the node {end}. Its last lines:\n{last}\n")
+        let end = room
+            .exit_status(0)
+            .map_or("is still running".to_owned(), |status| format!("exited with {status}"));
+        format!("the node {end}. Its last log lines:\n{last}\n")
     })
 }
 
@@ -101,15 +107,18 @@ fn configure(room: &mut Room, accounts: &Path) -> Result<()> {
     room.chat.channels = (0..CHANNELS).map(channel).collect::<Result<_, _>>()?;
     room.chat.history.max_bytes = Some("100Gi".to_owned());
     writer::create_accounts(accounts)?;
-    (room.serves_backups, room.accounts) = (true, Some(accounts.to_owned()));
+    room.serves_backups = true;
+    room.accounts = Some(accounts.to_owned());
     room.kill(0);
     room.start_nodes()?;
-    // Each account is an event of the directory.
+    // Creating an account advances the position of the directory shard by one.
     wait_until("the accounts exist", || (room.status(0)?.shards[0].position > ACCOUNTS as u64).then_some(()))
 }
 
-/// `data` is the directory of the node or the store.
-fn print_rows(room: &mut Room, data: &Path, options: &Options) -> Result<()> {
+/// Writes the history in two stages, and prints a row of measurements after each stage.
+///
+/// `data_dir` is the data directory of the node or of its external store.
+fn print_rows(room: &mut Room, data_dir: &Path, options: &Options) -> Result<()> {
     println!(
         "| messages | written a second | node's peak, MiB | start, s | page p50, ms | page p99, ms | segments, bytes a \
          message | all files, bytes a message |\n|---|---|---|---|---|---|---|---|"
@@ -125,7 +134,7 @@ fn print_rows(room: &mut Room, data: &Path, options: &Options) -> Result<()> {
         written += new * ACCOUNTS;
         let peak = peak_memory(room.process(0)?.id())?;
         room.kill(0);
-        let files = forget_cached_files(data)? as f64 / written as f64;
+        let files = forget_cached_files(data_dir)? as f64 / written as f64;
         let began = Instant::now();
         room.start_nodes()?;
         let start = began.elapsed().as_secs_f64();
@@ -135,41 +144,48 @@ fn print_rows(room: &mut Room, data: &Path, options: &Options) -> Result<()> {
         println!(
             "| {written} | {rate:.0} | {peak} | {start:.1} | {median:.1} | {p99:.1} | {bytes:.0} | {files:.0} |"
         );
-        ensure!(
-            !options.check || (start <= 5.0 && p99 <= 20.0 && bytes <= 100.0),
-            "this row misses a goal of --check"
-        );
+        let meets_goals = start <= 5.0 && p99 <= 20.0 && bytes <= 100.0;
+        ensure!(!options.check || meets_goals, "the last row exceeds a limit of --check");
     }
     println!();
     Ok(())
 }
 
-/// Each account signs in once, and writes so many messages. Notes the time of each round.
-fn fill(room: &Room, messages: usize, always_on: bool, times: &mut Vec<String>) -> Result<()> {
-    let seed = times.len() as u64;
+/// Signs in to every account and sends `messages_per_account` messages from each. Appends the timestamp of
+/// each batch to `timestamps`.
+fn fill(
+    room: &Room,
+    messages_per_account: usize,
+    always_on: bool,
+    timestamps: &mut Vec<String>,
+) -> Result<()> {
+    let seed = timestamps.len() as u64;
     for first in (0..ACCOUNTS).step_by(WRITERS) {
         let connect = |account| Writer::connect(room.irc(0), account, seed, always_on);
         let mut writers = (first..first + WRITERS).map(connect).collect::<Result<Vec<_>>>()?;
         writers.iter_mut().try_for_each(Writer::wait_until_ready)?;
-        for count in (0..messages).step_by(AT_ONCE).map(|sent| AT_ONCE.min(messages - sent)) {
-            times.push(jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string());
+        for count in
+            (0..messages_per_account).step_by(AT_ONCE).map(|sent| AT_ONCE.min(messages_per_account - sent))
+        {
+            timestamps.push(jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string());
             writers.iter_mut().try_for_each(|writer| writer.send(count))?;
             writers.iter_mut().try_for_each(|writer| writer.wait_for_own(count))?;
         }
         writers.into_iter().try_for_each(Writer::quit)?;
     }
-    // The status is up to a tick old.
+    // Poll, because the node refreshes its status only once per tick.
     wait_until("all accounts have stayed in their channels", || {
         (!always_on || room.status(0)?.users as usize >= ACCOUNTS).then_some(())
     })
 }
 
-/// Median and 99th percentile of full pages, each of another channel and time.
-fn read_pages(room: &Room, times: &[String]) -> Result<[Duration; 2]> {
-    let mut reader = irc::join(room.irc(0), &format!("reader{}", times.len()), "#reader", Echo::Off)?;
+/// Requests history pages for varying channels and timestamps, and returns the median and p99 latency.
+fn read_pages(room: &Room, timestamps: &[String]) -> Result<[Duration; 2]> {
+    let mut reader = irc::join(room.irc(0), &format!("reader{}", timestamps.len()), "#reader", Echo::Off)?;
     let mut durations = Vec::new();
     for page in 0..PAGES {
-        let (channel, time) = (page % CHANNELS, &times[page * 7_919 % (times.len() * 3 / 4).max(1)]);
+        let (channel, time) =
+            (page % CHANNELS, &timestamps[page * 7_919 % (timestamps.len() * 3 / 4).max(1)]);
         reader.queue(&format!("JOIN #room{channel}\r\n"));
         reader.wait_for_line(" 366 ", ANSWERED_WITHIN)?;
         let (began, mut count) = (Instant::now(), 0);
@@ -182,7 +198,7 @@ fn read_pages(room: &Room, times: &[String]) -> Result<[Duration; 2]> {
             Ok(line.contains(" PONG "))
         })?;
         durations.push(began.elapsed());
-        ensure!(count == PAGE_MESSAGES, "a page has {count} messages: use a longer history");
+        ensure!(count == PAGE_MESSAGES, "a page has only {count} messages: increase --messages");
         reader.queue(&format!("PART #room{channel}\r\n"));
     }
     durations.sort_unstable();
@@ -195,9 +211,10 @@ fn peak_memory(id: u32) -> Result<u64> {
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? << 10)
 }
 
-/// Takes the files out of the page cache, and returns their size on the disk. A store's own cache stays warm.
+/// Recursively evicts the files under `path` from the page cache, and returns their disk usage in bytes. A
+/// store's internal cache is not affected.
 fn forget_cached_files(path: &Path) -> Result<u64> {
-    // A store may remove a file meanwhile.
+    // A running store may have deleted the file since it was listed.
     let Ok(file) = fs::File::open(path) else { return Ok(0) };
     if path.is_dir() {
         return fs::read_dir(path)?.map(|entry| forget_cached_files(&entry?.path())).sum();

@@ -1,4 +1,4 @@
-//! Rooms in which nobody writes: what a node costs, and how long the others take to replace it.
+//! The `idle` benchmark: resource usage and failover time of rooms without traffic.
 
 use std::{
     path::{Path, PathBuf},
@@ -19,28 +19,25 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program.
-    #[arg(long, default_value_os_t = crate::chat_node())]
+    /// Path of the `chat-node` binary.
+    #[arg(long, default_value_os_t = crate::default_chat_node_path())]
     chat_node: PathBuf,
-    /// How often a leader is killed, and how often frozen.
+    /// Number of failovers to measure for each fault (killed leader and frozen leader).
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Seconds for which the use of each room is measured.
+    /// How long to measure the resource usage of each room, in seconds.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
 }
 
 const SHARDS: u16 = 4;
-/// Nodes and channel shards of the stateful rooms.
+/// Node count and channel shard count of each stateful room to measure.
 const STATEFUL: [(usize, u16); 4] = [(1, SHARDS), (3, SHARDS), (5, SHARDS), (3, 64)];
 const WITH_LEARNERS: (usize, u16) = (7, 16);
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let (program, time) = (&options.chat_node, Duration::from_secs(options.seconds));
-    println!(
-        "Rooms without clients, one after the other. Means of their nodes over {} s.\n",
-        options.seconds
-    );
+    println!("Rooms without clients, measured one at a time. Mean per node over {} s.\n", options.seconds);
     println!("| log | nodes | channel shards | % of a core | MiB (PSS) |\n|---|---|---|---|---|");
     {
         let store = StoreKind::Valkey.start();
@@ -55,7 +52,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     for (log, is_split) in [("Raft, three voters", false), ("Raft, split history", true)] {
         let (nodes, shards) = WITH_LEARNERS;
         let mut room = Room::stateful(program, nodes, shards)?;
-        (room.tolerate, room.splits_history) = (Some(1), is_split);
+        room.tolerate = Some(1);
+        room.splits_history = is_split;
         room.bootstrap()?;
         room.wait_leaders_stable()?;
         println!("| {log} | {nodes} | {shards} | {} |", usage(&room, time)?);
@@ -63,13 +61,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     failovers(program, options.rounds)
 }
 
-/// The cells for the processor time and the memory of a node.
-fn usage(room: &Room, time: Duration) -> Result<String> {
+/// Measures the mean CPU and memory usage per node over `duration`, and formats them as two table cells.
+fn usage(room: &Room, duration: Duration) -> Result<String> {
     let ids = (0..room.nodes()).map(|n| Ok(room.process(n)?.id())).collect::<Result<Vec<_>>>()?;
     let used = || ids.iter().copied().map(cpu).sum::<Result<Duration>>();
     let before = used()?;
-    sleep(time);
-    let percent = 100.0 * (used()? - before).div_duration_f64(time);
+    sleep(duration);
+    let percent = 100.0 * (used()? - before).div_duration_f64(duration);
     let mebibytes = ids.iter().copied().map(memory).sum::<Result<u64>>()? as f64 / f64::from(1 << 20);
     let nodes = ids.len() as f64;
     Ok(format!("{:.2} | {:.1}", percent / nodes, mebibytes / nodes))

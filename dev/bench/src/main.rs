@@ -1,11 +1,13 @@
-//! Benchmarks. Each command prints one table, in which only ratios between rows mean anything:
-//! rounds are interleaved, every row has the same payload, rate and sockets, and a run fails if it
-//! loses or duplicates a message.
+//! Benchmarks and fault injection tests that run real processes.
 //!
-//! - Commands: `commit.rs`, `crowd.rs`, `failover.rs`, `fanout.rs`, `faults/mod.rs`, `history.rs`,
-//!   `idle.rs`, `scale.rs`, `stateless.rs`.
-//! - What they start: `room.rs`, `store.rs`, and for comparison `bare.rs`, `etcd.rs`, `nats.rs`.
-//! - How they measure: `load/mod.rs`, `process.rs`, `usage.rs`, `table.rs`.
+//! Each benchmark prints a table. Compare the ratios between its rows, not the absolute values. Rounds are
+//! interleaved, and every row uses the same payload, rate and sockets. A run fails if a message is lost or
+//! duplicated.
+//!
+//! - Commands: `commit.rs`, `crowd.rs`, `failover.rs`, `fanout.rs`, `faults/mod.rs`, `history.rs`, `idle.rs`,
+//!   `scale.rs`, `stateless.rs`.
+//! - Systems under test: `room.rs`, `store.rs`, and for comparison `bare_relay.rs`, `etcd.rs`, `nats.rs`.
+//! - Load generation and measurement: `load/mod.rs`, `process.rs`, `usage.rs`, `table.rs`.
 
 mod bare;
 mod commit;
@@ -30,7 +32,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Parser, Subcommand};
 
-/// Run a benchmark, compared with similar systems, and print a table.
+/// Run a benchmark and print the results as a table.
 #[derive(Parser)]
 #[command(name = "bench", bin_name = "cargo xtask bench")]
 struct Arguments {
@@ -40,45 +42,43 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum BenchCommand {
-    /// Publish, store and deliver to many clients: chat nodes over a store, compared with a minimal
-    /// relay over the same store.
+    /// Compare the latency and CPU usage of a stateless room with a minimal relay that uses the same store.
     Stateless(stateless::Options),
-    /// Kill, freeze and stop the node that leads the most shards of a stateful room, and measure
-    /// how long writers on the other nodes wait.
+    /// Measure how long writes pause when the node that leads the most shards is killed, frozen or stopped.
     Failover(failover::Options),
-    /// Inject faults of processes, networks and disks into a stateful room, and check that it keeps
-    /// its guarantees. With `--store valkey`, `postgres` or `jetstream`, the faults hit the store of a stateless room.
+    /// Inject process, network and disk faults into a stateful room, and check that its guarantees hold. With
+    /// `--store valkey`, `postgres` or `jetstream`, inject faults into the store of a stateless room instead.
     #[command(hide = true, override_usage = "cargo xtask faults [OPTIONS]")]
     Faults(faults::stateful::Options),
-    /// Inject faults into the store of a stateless room, and check that the room keeps its guarantees.
+    /// Inject faults into the store of a stateless room, and check that the room's guarantees hold.
     #[command(hide = true, override_usage = "cargo xtask faults --store <STORE> [OPTIONS]")]
     StoreFaults(faults::store::Options),
-    /// Measure acknowledged messages per second of rooms that keep their own log, compared with
-    /// stores that flush as they do.
+    /// Compare the durable write throughput of stateful rooms with Redis, JetStream and etcd.
     Commit(commit::Options),
-    /// Let thousands of clients lose a node, and measure how they return and what the others notice.
+    /// Measure how quickly thousands of clients reconnect after a disruption, and how other clients are
+    /// affected.
     Crowd(crowd::Options),
-    /// Measure the processor time and memory of nodes in rooms where nobody writes, and failovers there.
+    /// Measure the CPU usage, memory usage and failover time of idle rooms.
     Idle(idle::Options),
-    /// Measure a node with a long history under a memory limit, its backup and its restore.
+    /// Measure a node with a long message history under a memory limit, including backup and restore.
     History(history::Options),
-    /// Measure the CPU time, wake-ups and latency of a message in rooms of more and more nodes.
+    /// Measure the CPU time, thread wake-ups and latency per message as the number of nodes grows.
     Scale(scale::Options),
-    /// Deliver each message to many clients: a chat node, compared with a bare loop, Redis, NATS and ngircd.
+    /// Compare a chat node's message fan-out with a bare copy loop, Redis, NATS and ngircd.
     Fanout(fanout::Options),
-    /// The loop that `fanout` compares with. `fanout` starts it itself.
+    /// Run the copy loop that is the baseline of the `fanout` benchmark. For internal use.
     #[command(hide = true)]
     BareLoop(fanout::floor::Options),
-    /// Many clients. `crowd` starts it itself.
+    /// Run a process that simulates many clients for the `crowd` benchmark. For internal use.
     #[command(hide = true)]
     CrowdMembers(crowd::MembersOptions),
-    /// The relay that `stateless` compares with. `stateless` starts it itself.
+    /// Run the minimal relay that is the baseline of the `stateless` benchmark. For internal use.
     #[command(hide = true)]
     BareRelay(bare::Options),
 }
 
-/// The `chat-node` beside this program, where Cargo puts it.
-fn chat_node() -> PathBuf {
+/// Returns the path of the `chat-node` binary in the same directory as the current executable.
+fn default_chat_node_path() -> PathBuf {
     std::env::current_exe().unwrap_or_default().with_file_name("chat-node")
 }
 

@@ -1,4 +1,4 @@
-//! A cluster of three JetStream servers, which flush every message before they acknowledge it.
+//! A three-server JetStream cluster that fsyncs every message before acknowledging it.
 
 use std::{net::SocketAddr, path::Path};
 
@@ -10,18 +10,18 @@ use crate::load::stores::JetStream;
 
 pub(crate) const SERVERS: usize = 3;
 
-/// The servers end when this value is dropped.
+/// A local NATS JetStream cluster. Dropping it stops the servers.
 pub(crate) struct Cluster {
     _processes: TestServer,
     pub(crate) servers: Vec<SocketAddr>,
 }
 
 impl Cluster {
-    /// Starts the servers, and creates streams that all of them replicate.
-    pub(crate) fn start(program: &Path, streams: usize) -> Result<Self> {
+    /// Starts the servers and creates `stream_count` streams, each replicated on all servers.
+    pub(crate) fn start(program: &Path, stream_count: usize) -> Result<Self> {
         let processes = TestServer::start_flushing_from(program, SERVERS);
         let servers = processes.addresses();
-        for stream in 0..streams {
+        for stream in 0..stream_count {
             let create = || JetStream::create(servers[0], stream, SERVERS);
             Deadline::after(PATIENCE)
                 .retry("the servers have formed a cluster and created a stream", create)?;

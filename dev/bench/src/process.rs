@@ -1,70 +1,70 @@
-//! Processes as `/proc` shows them: their state, descendants, and use of CPU time, memory and files.
+//! Helpers to signal processes and to read their state and resource usage from `/proc`.
 
 use std::{collections::BTreeMap, ffi::OsStr, fs, process::Command, time::Duration};
 
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
-/// A command that runs a program in the network namespace of another process.
-pub(crate) fn in_network(holder: u32, program: impl AsRef<OsStr>) -> Command {
+/// Returns a command that runs `program` in the network namespace of the process `pid`.
+pub(crate) fn in_network(pid: u32, program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("nsenter");
-    command.arg(format!("--net=/proc/{holder}/ns/net")).arg("--").arg(program);
+    command.arg(format!("--net=/proc/{pid}/ns/net")).arg("--").arg(program);
     command
 }
 
-/// The fields of `/proc/PID/stat` after the name: state, parent, and others.
-fn stat(id: u32) -> Result<Vec<String>> {
-    let stat = fs::read_to_string(format!("/proc/{id}/stat"))?;
+/// Returns the fields of `/proc/PID/stat` that follow the command name, starting with the process state.
+fn stat(pid: u32) -> Result<Vec<String>> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let after_name = stat.rsplit(')').next().context("unexpected contents of /proc/PID/stat")?;
     Ok(after_name.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Whether the process is frozen by SIGSTOP.
-pub(crate) fn is_stopped(id: u32) -> Result<bool> {
-    Ok(stat(id)?[0] == "T")
+/// Returns whether the process is stopped by a signal such as SIGSTOP.
+pub(crate) fn is_stopped(pid: u32) -> Result<bool> {
+    Ok(stat(pid)?[0] == "T")
 }
 
-/// Whether the process is gone, except that its parent may not have noticed yet.
-pub(crate) fn has_ended(id: u32) -> bool {
-    stat(id).map_or(true, |fields| fields[0] == "Z")
+/// Returns whether the process has exited. A zombie counts as exited.
+pub(crate) fn has_ended(pid: u32) -> bool {
+    stat(pid).map_or(true, |fields| fields[0] == "Z")
 }
 
-/// Sends a signal to a process that need not be a child of this one.
-pub(crate) fn signal(id: u32, signal: Signal) -> Result<()> {
-    let id = Pid::from_raw(id.cast_signed()).context("0 is no process")?;
-    Ok(kill_process(id, signal)?)
+/// Sends a signal to a process, which does not have to be a child of the current process.
+pub(crate) fn signal(pid: u32, signal: Signal) -> Result<()> {
+    let pid = Pid::from_raw(pid.cast_signed()).context("0 is not a valid process ID")?;
+    Ok(kill_process(pid, signal)?)
 }
 
-/// Children of a process, and theirs.
-pub(crate) fn descendants(id: u32) -> Result<Vec<u32>> {
+/// Returns the IDs of all descendants of a process.
+pub(crate) fn descendants(pid: u32) -> Result<Vec<u32>> {
     let mut parents = BTreeMap::new();
     for entry in fs::read_dir("/proc")? {
         let Some(child) = entry?.file_name().to_str().and_then(|name| name.parse::<u32>().ok()) else {
             continue;
         };
-        // The process may have ended meanwhile.
+        // The process may have exited since `/proc` was listed.
         if let Some(parent) = stat(child).ok().and_then(|fields| fields[1].parse::<u32>().ok()) {
             parents.insert(child, parent);
         }
     }
     let is_descendant = |child: &u32| {
         let mut ancestors = std::iter::successors(parents.get(child), |parent| parents.get(parent));
-        ancestors.any(|ancestor| *ancestor == id)
+        ancestors.any(|ancestor| *ancestor == pid)
     };
     Ok(parents.keys().copied().filter(is_descendant).collect())
 }
 
-/// User and system time of a process so far.
-pub(crate) fn cpu(id: u32) -> Result<Duration> {
-    let fields = stat(id)?;
+/// Returns the total user and system CPU time of a process.
+pub(crate) fn cpu(pid: u32) -> Result<Duration> {
+    let fields = stat(pid)?;
     let ticks: u64 = fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
-    // Linux reports hundredths of a second here, whatever its own timer does.
+    // Linux reports these fields in hundredths of a second, regardless of the kernel's tick rate.
     Ok(Duration::from_millis(ticks * 10))
 }
 
-/// The proportional set size of a process, in bytes.
-pub(crate) fn memory(id: u32) -> Result<u64> {
-    let rollup = fs::read_to_string(format!("/proc/{id}/smaps_rollup"))?;
+/// Returns the proportional set size (PSS) of a process, in bytes.
+pub(crate) fn memory(pid: u32) -> Result<u64> {
+    let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
     let line = rollup
         .lines()
         .find_map(|line| line.strip_prefix("Pss:"))
@@ -72,13 +72,13 @@ pub(crate) fn memory(id: u32) -> Result<u64> {
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
 }
 
-/// Lets this process and its children open as many sockets as the hard limit allows.
+/// Raises the soft limit on open files to the hard limit. Child processes inherit the new limit.
 pub(crate) fn allow_most_descriptors() -> Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
 }
 
-/// Number of files and sockets that a process has open.
-pub(crate) fn descriptors(id: u32) -> Result<usize> {
-    Ok(fs::read_dir(format!("/proc/{id}/fd"))?.count())
+/// Returns the number of open file descriptors of a process.
+pub(crate) fn descriptors(pid: u32) -> Result<usize> {
+    Ok(fs::read_dir(format!("/proc/{pid}/fd"))?.count())
 }

@@ -1,5 +1,5 @@
-//! A room for benchmarks. Its nodes are processes on this host, which replicate the log with Raft or
-//! keep it in a store.
+//! A chat room whose nodes run as local processes. The nodes replicate the log with Raft, or use an external
+//! store.
 
 use std::{
     fs,
@@ -29,55 +29,61 @@ use crate::{process::in_network, store::StoreKind};
 
 const SETTLED: &str = "every node serves and has every entry";
 
-/// After this time, a node that took over a shard has transferred it back to the preferred leader.
+/// How long the shard leaders must stay unchanged to count as stable. This exceeds the 5 s after which
+/// leadership returns to the preferred leader.
 const TRANSFERRED_BACK_WITHIN: Duration = Duration::from_secs(7);
-/// Feature level of the first version.
+/// The feature level (log format version) of the first release.
 const FIRST_FEATURE_LEVEL: u16 = 1;
 
+/// A chat room whose nodes run as local processes. Changes to the public fields apply to each node when it
+/// next starts.
 pub(crate) struct Room {
-    // First, so that they end before their directory is removed.
+    // Declared first, so that the nodes are killed before their directory is removed.
     nodes: Vec<RoomNode>,
     directory: TempDir,
     program: PathBuf,
-    /// Where the log is, unless the nodes replicate it.
+    /// The kind of external store that holds the log, or `None` if the nodes replicate the log with Raft.
     store: Option<StoreKind>,
     shards: u16,
-    /// Whether the nodes serve backups on their admin ports, from their next start on.
+    /// Whether the nodes serve backups on their admin ports.
     pub(crate) serves_backups: bool,
-    /// Their settings, in the same way.
+    /// The chat settings, such as channels and history limits, that the nodes start with.
     pub(crate) chat: contract::config::ChatSettings,
-    /// The directory of their managed accounts, in the same way.
+    /// The directory that contains the password files of preconfigured accounts, if any.
     pub(crate) accounts: Option<PathBuf>,
-    /// Whether nodes that were built with assertions write tiny segments, in the same way.
+    /// Whether the nodes write very small history segments. Only affects nodes built with debug assertions.
     pub(crate) has_small_segments: bool,
-    /// The rest of their configuration, in the same way.
+    /// The base configuration of every node. The other fields override parts of it.
     pub(crate) config: NodeConfig,
-    /// Node failures that a stateful room tolerates, in the same way. Without a number, every node votes.
+    /// Number of node failures that a stateful room tolerates. If `None`, every node is a Raft voter.
     pub(crate) tolerate: Option<u16>,
-    /// Whether only its voters keep a shard's history, in the same way.
+    /// Whether each shard's history is stored only on the shard's voters, instead of on every node.
     pub(crate) splits_history: bool,
 }
 
-/// A node of the room. Changes of its fields take effect at its next start.
+/// A chat node's launch settings and, while it runs, its process.
 struct RoomNode {
     spec: NodeSpec,
-    /// Process whose network namespace the node uses; `None` for the namespace of this process.
+    /// ID of the process whose network namespace the node runs in, or `None` for the current namespace.
     network: Option<u32>,
     program: PathBuf,
-    /// Holds back the log's feature level.
+    /// Upper limit on the log's feature level (format version), used to emulate an older release.
     feature_level: Option<u16>,
     environment: Vec<(&'static str, String)>,
     running: Option<Node>,
 }
 
-/// A configuration without a limit on the rate of commands.
+/// Returns a node configuration in which command rate limiting is effectively disabled.
 pub(crate) fn unlimited() -> NodeConfig {
     let mut config = NodeConfig::default();
-    (config.limits.command_burst, config.limits.commands_per_second) = (1_000_000, 1_000_000);
+    config.limits.command_burst = 1_000_000;
+    config.limits.commands_per_second = 1_000_000;
     config
 }
 
-/// The same for clients that answer no PING while other servers are measured.
+/// Returns a node configuration with rate limiting and keepalive PINGs effectively disabled.
+///
+/// Benchmark clients do not reply to PINGs while another server is being measured.
 pub(crate) fn without_pings(workers: u16) -> NodeConfig {
     let mut config = NodeConfig { workers: workers.into(), ..unlimited() };
     config.limits.ping_after = Span::from_secs(86_400);
@@ -85,7 +91,7 @@ pub(crate) fn without_pings(workers: u16) -> NodeConfig {
 }
 
 impl Room {
-    /// Starts a room of nodes on loopback, each of which votes in every shard.
+    /// Starts a stateful room on the loopback interface. Every node is a voter in every shard.
     pub(crate) fn start(program: &Path, nodes: usize, shards: u16) -> Result<Self> {
         let mut room = Self::stateful(program, nodes, shards)?;
         room.bootstrap()?;
@@ -106,13 +112,13 @@ impl Room {
         Ok(room)
     }
 
-    /// Creates a stateful room whose nodes do not run yet.
+    /// Creates a stateful room without starting its nodes.
     pub(crate) fn stateful(program: &Path, nodes: usize, shards: u16) -> Result<Self> {
         Self::new(program, None, nodes, shards)
     }
 
-    /// Creates a stateless room whose nodes do not run yet. Each node reads the URL of the store from
-    /// a file of its own, which [`Self::write_url`] writes.
+    /// Creates a stateless room without starting its nodes. Call [`Self::write_store_url`] for each node
+    /// before starting it.
     pub(crate) fn over_store(program: &Path, kind: StoreKind, nodes: usize, shards: u16) -> Result<Self> {
         Self::new(program, Some(kind), nodes, shards)
     }
@@ -139,7 +145,8 @@ impl Room {
         Ok(room)
     }
 
-    /// They do not run yet. In a stateful room, the others know them from their next start on.
+    /// Adds `count` nodes without starting them. In a stateful room, existing nodes learn of the new nodes
+    /// when they restart.
     pub(crate) fn add_nodes(&mut self, count: usize) {
         for n in self.nodes()..self.nodes() + count {
             self.nodes.push(RoomNode {
@@ -153,62 +160,66 @@ impl Room {
         }
     }
 
-    /// Moves a node that does not run into the network namespace of a process, where it has this address.
-    pub(crate) fn move_to_network(&mut self, n: usize, holder: u32, ip: IpAddr) {
-        let RoomNode { spec, network, .. } = &mut self.nodes[n];
-        *network = Some(holder);
+    /// Configures a stopped node to listen on `ip` in the network namespace of the process `netns_pid`.
+    pub(crate) fn move_to_network(&mut self, index: usize, netns_pid: u32, ip: IpAddr) {
+        let RoomNode { spec, network, .. } = &mut self.nodes[index];
+        *network = Some(netns_pid);
         for address in [&mut spec.irc, &mut spec.admin, &mut spec.peer] {
             address.set_ip(ip);
         }
     }
 
-    /// Writes the URL at which a node of a stateless room reaches the store.
-    pub(crate) fn write_url(&self, n: usize, url: &str) -> Result<()> {
-        let next = self.data_dir(n).with_extension("next");
+    /// Writes the store's URL to the file that the node at `index` reads it from.
+    pub(crate) fn write_url(&self, index: usize, url: &str) -> Result<()> {
+        let next = self.data_dir(index).with_extension("next");
         fs::write(&next, url)?;
         // Replaces the file atomically, since a running node may read it.
-        Ok(fs::rename(next, self.url_file(n))?)
+        Ok(fs::rename(next, self.url_file(index))?)
     }
 
-    pub(crate) fn url_file(&self, n: usize) -> PathBuf {
-        self.data_dir(n).with_extension("url")
+    pub(crate) fn url_file(&self, index: usize) -> PathBuf {
+        self.data_dir(index).with_extension("url")
     }
 
-    /// Lets nodes that do not run yet begin with an earlier version: with `earlier`, or with the
-    /// present program and the log held at the feature level of the first version.
-    pub(crate) fn use_earlier_version(&mut self, earlier: Option<&Path>) {
+    /// Configures all nodes to run an earlier release when they next start.
+    ///
+    /// `binary` is the path of that release. If it is `None`, the current binary emulates the first release
+    /// by limiting the log's feature level.
+    pub(crate) fn use_earlier_version(&mut self, binary: Option<&Path>) {
         for node in &mut self.nodes {
-            match earlier {
+            match binary {
                 Some(program) => program.clone_into(&mut node.program),
                 None => node.feature_level = Some(FIRST_FEATURE_LEVEL),
             }
         }
     }
 
-    /// The feature level at which the node holds the log, if it does.
-    pub(crate) fn held_level(&self, n: usize) -> Option<u16> {
-        self.nodes[n].feature_level
+    /// Returns the node's configured limit on the log's feature level (format version), if any.
+    pub(crate) fn held_level(&self, index: usize) -> Option<u16> {
+        self.nodes[index].feature_level
     }
 
-    /// Makes the node run the present version from its next start on.
-    pub(crate) fn use_present_version(&mut self, n: usize) {
-        self.nodes[n].feature_level = None;
-        self.nodes[n].program.clone_from(&self.program);
+    /// Configures the node to run the current version when it next starts.
+    pub(crate) fn use_present_version(&mut self, index: usize) {
+        self.nodes[index].feature_level = None;
+        self.nodes[index].program.clone_from(&self.program);
     }
 
-    /// Gives the node these variables from its next start on.
-    pub(crate) fn set_environment(&mut self, n: usize, environment: Vec<(&'static str, String)>) {
-        self.nodes[n].environment = environment;
+    /// Sets the environment variables that the node gets when it next starts.
+    pub(crate) fn set_environment(&mut self, index: usize, environment: Vec<(&'static str, String)>) {
+        self.nodes[index].environment = environment;
     }
 
-    /// Starts the nodes of a stateless room. Returns when all of them serve.
+    /// Starts all nodes and waits until they serve clients. Use [`Self::bootstrap`] for the first start of a
+    /// stateful room.
     pub(crate) fn start_nodes(&mut self) -> Result<()> {
         (0..self.nodes()).try_for_each(|n| self.start_node(n))?;
-        // On a busy host, the others may declare a node dead before it serves.
+        // On a busy host, a node may be declared dead before it starts serving, and then needs a restart.
         self.supervise_until_settled().map(drop)
     }
 
-    /// Waits like [`Self::wait_settled`], and meanwhile restarts nodes that end. Returns how often it did.
+    /// Waits until all nodes are serving and caught up, restarting any node that exits. Returns the number of
+    /// restarts.
     pub(crate) fn supervise_until_settled(&mut self) -> Result<usize> {
         let mut restarted = 0;
         let settled = wait_until(SETTLED, || {
@@ -218,7 +229,8 @@ impl Room {
         settled.with_context(|| self.describe())
     }
 
-    /// Starts the nodes of a stateful room and bootstraps it on the first. Returns when it has settled.
+    /// Starts the nodes of a new stateful room, initializes its Raft groups, and waits until all nodes are
+    /// caught up.
     pub(crate) fn bootstrap(&mut self) -> Result<()> {
         (0..self.nodes()).try_for_each(|n| self.start_node(n))?;
         let first = self.client(0);
@@ -227,18 +239,19 @@ impl Room {
         self.wait_settled()
     }
 
-    /// Starts the process of a node that has none.
-    pub(crate) fn start_node(&mut self, n: usize) -> Result<()> {
+    /// Starts the process of the node at `index`, which must not be running.
+    pub(crate) fn start_node(&mut self, index: usize) -> Result<()> {
         let log = match self.store {
-            Some(kind) => kind.log(self.shards, self.url_file(n)),
+            Some(kind) => kind.log(self.shards, self.url_file(index)),
             None => {
                 let tolerate = self.tolerate.unwrap_or(u16::try_from((self.nodes() - 1) / 2)?);
                 raft_log(self.nodes.iter().map(|node| &node.spec), self.shards, tolerate)
             }
         };
-        let node = &mut self.nodes[n];
+        let node = &mut self.nodes[index];
         let mut config = NodeConfig { log, feature_level: node.feature_level, ..self.config.clone() };
-        (config.limits.max_connections, config.chat) = (18_000, self.chat.clone());
+        config.limits.max_connections = 18_000;
+        config.chat = self.chat.clone();
         if let LogConfig::Raft(log) = &mut config.log {
             log.split_history = self.splits_history;
         }
@@ -254,12 +267,12 @@ impl Room {
         Ok(())
     }
 
-    /// Data directory of a node. Its configuration and log output are beside it.
-    pub(crate) fn data_dir(&self, n: usize) -> PathBuf {
-        self.nodes[n].spec.data.clone()
+    /// Returns the node's data directory. The node's configuration and log files are in the parent directory.
+    pub(crate) fn data_dir(&self, index: usize) -> PathBuf {
+        self.nodes[index].spec.data.clone()
     }
 
-    /// Keeps the files of the room when this value is dropped, and returns their directory.
+    /// Prevents the room's temporary directory from being deleted on drop, and returns its path.
     pub(crate) fn keep(&mut self) -> &Path {
         self.directory.disable_cleanup(true);
         self.directory.path()
@@ -269,44 +282,44 @@ impl Room {
         self.nodes.len()
     }
 
-    pub(crate) fn irc(&self, n: usize) -> SocketAddr {
-        self.nodes[n].spec.irc
+    pub(crate) fn irc(&self, index: usize) -> SocketAddr {
+        self.nodes[index].spec.irc
     }
 
-    pub(crate) fn admin(&self, n: usize) -> SocketAddr {
-        self.nodes[n].spec.admin
+    pub(crate) fn admin(&self, index: usize) -> SocketAddr {
+        self.nodes[index].spec.admin
     }
 
-    pub(crate) fn signal(&self, n: usize, signal: Signal) -> Result<()> {
-        self.process(n)?.signal(signal)
+    pub(crate) fn signal(&self, index: usize, signal: Signal) -> Result<()> {
+        self.process(index)?.signal(signal)
     }
 
     /// Kills the node's process with SIGKILL.
-    pub(crate) fn kill(&mut self, n: usize) {
+    pub(crate) fn kill(&mut self, index: usize) {
         // Dropping the process kills it.
-        self.nodes[n].running = None;
+        self.nodes[index].running = None;
     }
 
-    /// Waits until a stopping process has ended, and fails if it ended with an error.
-    pub(crate) fn wait_ended(&mut self, n: usize) -> Result<()> {
-        let name = self.name(n).to_owned();
-        let outcome = wait_until("the stopping node has ended", || self.exit_status(n))?;
+    /// Waits for a node that is shutting down to exit. Fails if the exit status is not success.
+    pub(crate) fn wait_ended(&mut self, index: usize) -> Result<()> {
+        let name = self.name(index).to_owned();
+        let outcome = wait_until("the stopping node has exited", || self.exit_status(index))?;
         if !outcome.success() {
-            bail!("{name} was stopped and ended with {outcome}");
+            bail!("{name} did not shut down cleanly: it exited with {outcome}");
         }
-        self.nodes[n].running = None;
+        self.nodes[index].running = None;
         Ok(())
     }
 
-    /// Restarts processes that have ended by themselves, as a supervisor does. Returns their
-    /// number.
+    /// Restarts every node whose process has exited, as a supervisor would. Returns the number of restarts.
     pub(crate) fn restart_ended(&mut self) -> Result<usize> {
         let ended: Vec<_> = (0..self.nodes()).filter(|n| self.exit_status(*n).is_some()).collect();
         ended.iter().try_for_each(|n| self.start_node(*n))?;
         Ok(ended.len())
     }
 
-    /// Fails if a node has panicked. A fault may end a node, but the node then reports the reason.
+    /// Fails if any node's log contains a panic. A fault may make a node exit with an error, but must never
+    /// make it panic.
     pub(crate) fn check_no_panic(&self) -> Result<()> {
         for n in 0..self.nodes() {
             if let Some(panic) = self.log_text(n)?.lines().find(|line| line.contains("panicked at")) {
@@ -316,59 +329,61 @@ impl Room {
         Ok(())
     }
 
-    /// Everything that a node has logged, over all its starts.
-    pub(crate) fn log_text(&self, n: usize) -> Result<String> {
-        Ok(fs::read_to_string(log_file(&self.data_dir(n)))?)
+    /// Returns the node's complete log output, including that of earlier runs.
+    pub(crate) fn log_text(&self, index: usize) -> Result<String> {
+        Ok(fs::read_to_string(log_file(&self.data_dir(index)))?)
     }
 
-    /// How the node's process ended, if it has.
-    pub(crate) fn exit_status(&mut self, n: usize) -> Option<ExitStatus> {
-        self.nodes[n].running.as_mut()?.process.exit_status()
+    /// Returns the node's exit status, or `None` if the node is running or has no process.
+    pub(crate) fn exit_status(&mut self, index: usize) -> Option<ExitStatus> {
+        self.nodes[index].running.as_mut()?.process.exit_status()
     }
 
-    pub(crate) fn name(&self, n: usize) -> &str {
-        &self.nodes[n].spec.name
+    pub(crate) fn name(&self, index: usize) -> &str {
+        &self.nodes[index].spec.name
     }
 
-    pub(crate) fn process(&self, n: usize) -> Result<&Process> {
-        self.nodes[n]
+    pub(crate) fn process(&self, index: usize) -> Result<&Process> {
+        self.nodes[index]
             .running
             .as_ref()
             .map(|node| &node.process)
-            .with_context(|| format!("{} does not run", self.name(n)))
+            .with_context(|| format!("{} is not running", self.name(index)))
     }
 
-    /// Status of a node, if it answers.
-    pub(crate) fn status(&self, n: usize) -> Option<NodeStatus> {
-        self.client(n).status().ok()
+    /// Fetches the node's status from its admin API. Returns `None` if the request fails.
+    pub(crate) fn status(&self, index: usize) -> Option<NodeStatus> {
+        self.client(index).status().ok()
     }
 
-    /// Size of the segments that a node knows.
-    pub(crate) fn segment_bytes(&self, n: usize) -> Result<u64> {
-        let metrics = self.client(n).metrics()?;
+    /// Returns the total size in bytes of the node's history segments, as reported by its metrics.
+    pub(crate) fn segment_bytes(&self, index: usize) -> Result<u64> {
+        let metrics = self.client(index).metrics()?;
         let line =
             metrics.lines().find_map(|line| line.strip_prefix(contract::metrics::HISTORY_STORED_BYTES));
-        Ok(line.context("the node does not report its segments")?.trim().parse()?)
+        Ok(line.context("the node's metrics do not include the size of its history")?.trim().parse()?)
     }
 
-    fn client(&self, n: usize) -> Admin {
-        Admin::at(self.admin(n))
+    fn client(&self, index: usize) -> Admin {
+        Admin::at(self.admin(index))
     }
 
-    /// Removes a member from the room: the member of this node or of another.
-    pub(crate) fn remove_member(&self, at: usize, member: &str) -> Result<()> {
+    /// Asks the node at `index` to remove `member` from the Raft membership, retrying until the request is
+    /// accepted.
+    pub(crate) fn remove_member(&self, index: usize, member: &str) -> Result<()> {
         Deadline::after(PATIENCE)
-            .retry("a node accepts the removal of a member", || self.client(at).remove_member(member))
+            .retry("a node accepts the removal of a member", || self.client(index).remove_member(member))
     }
 
-    /// Makes a node transfer its leaderships. It gets none of them back for half a minute.
-    pub(crate) fn transfer_leadership(&self, n: usize) -> Result<()> {
+    /// Makes the node transfer the leadership of all its shards to other nodes. It does not regain leadership
+    /// for 30 seconds.
+    pub(crate) fn transfer_leadership(&self, index: usize) -> Result<()> {
         Deadline::after(PATIENCE)
-            .retry("a node has transferred its leaderships", || self.client(n).transfer_leadership())
+            .retry("a node has transferred its leaderships", || self.client(index).transfer_leadership())
     }
 
-    /// Waits until every node serves. In a stateful room, every shard also has its voters, and every node
-    /// every entry.
+    /// Waits until every node serves clients. In a stateful room, also waits until every shard has all its
+    /// voters and every node is caught up.
     pub(crate) fn wait_settled(&self) -> Result<()> {
         let settled = wait_until(SETTLED, || self.is_settled().then_some(()));
         settled.with_context(|| self.describe())
@@ -378,14 +393,14 @@ impl Room {
         let Some(all) = self.statuses() else { return false };
         let nodes = self.nodes.len();
         let voters = self.tolerate.map_or(nodes, |tolerate| nodes.min(2 * usize::from(tolerate) + 1));
-        let well = all.iter().all(|status| {
+        let all_serving = all.iter().all(|status| {
             let cluster = status.cluster.as_ref();
             status.state == NodeState::Serving
-                // Nodes of a stateless room form no cluster.
+                // The nodes of a stateless room have no Raft membership.
                 && cluster.is_none_or(|cluster| cluster.membership == Membership::Member)
         });
         let groups = all[0].cluster.as_ref().map_or(0, |cluster| cluster.groups.len());
-        let complete = |group: usize| {
+        let is_replicated = |group: usize| {
             all.iter().any(|status| {
                 let group = status.cluster.as_ref().and_then(|cluster| cluster.groups.get(group));
                 group.is_some_and(|group| {
@@ -395,13 +410,13 @@ impl Room {
                 })
             })
         };
-        well && (0..groups).all(complete)
+        all_serving && (0..groups).all(is_replicated)
     }
 
-    /// State of the nodes, for errors about a room that does not settle.
+    /// Returns a summary of each node's state, for use in error messages.
     pub(crate) fn describe(&self) -> String {
         let of = |n: usize| match self.status(n) {
-            None => format!("{} does not answer", self.name(n)),
+            None => format!("{} does not respond", self.name(n)),
             Some(NodeStatus { member, state, reason, cluster, .. }) => {
                 let groups = cluster.into_iter().flat_map(|cluster| cluster.groups);
                 let led = groups.filter(|group| group.leader == member).map(|group| {
@@ -427,7 +442,8 @@ impl Room {
         (0..self.nodes()).map(|n| self.status(n)).collect()
     }
 
-    /// The node that leads each shard, the directory first, as the leaders themselves report it.
+    /// Returns the index of each shard's leader, starting with the directory shard. Returns `None` if a node
+    /// does not respond or a shard has no leader.
     pub(crate) fn leaders(&self) -> Option<Vec<usize>> {
         let all = self.statuses()?;
         let groups = all[0].cluster.as_ref()?.groups.len();
@@ -438,28 +454,29 @@ impl Room {
         (0..groups).map(|group| all.iter().position(|node| leads(node, group))).collect()
     }
 
-    /// Waits until leaderships no longer move. A node that took over a shard transfers it back to
-    /// the preferred leader after 5 s.
+    /// Waits until the shard leaders stop changing, and returns the index of each shard's leader.
     pub(crate) fn wait_leaders_stable(&self) -> Result<Vec<usize>> {
-        let mut last = (None, Instant::now());
-        wait_until("every shard keeps its leader", || {
+        let mut last_leaders = None;
+        let mut changed_at = Instant::now();
+        wait_until("the shard leaders are stable", || {
             let leaders = self.leaders();
-            if leaders != last.0 {
-                last = (leaders, Instant::now());
+            if leaders != last_leaders {
+                last_leaders = leaders;
+                changed_at = Instant::now();
             }
-            last.0.clone().filter(|_| last.1.elapsed() > TRANSFERRED_BACK_WITHIN)
+            last_leaders.clone().filter(|_| changed_at.elapsed() > TRANSFERRED_BACK_WITHIN)
         })
     }
 
-    /// Waits until these nodes lead the shards again.
+    /// Waits until each shard is led by the node that `leaders` lists for it.
     pub(crate) fn wait_led_by(&self, leaders: &[usize]) -> Result<()> {
         wait_until("every shard has its old leader again", || (self.leaders()? == leaders).then_some(()))
     }
 
-    /// Waits until every shard has another leader than this node, as one of the others reports.
-    pub(crate) fn wait_leaders_moved(&self, n: usize) -> Result<()> {
-        let witness = (n + 1) % self.nodes();
-        let name = self.name(n);
+    /// Waits until every shard has a leader other than the node at `index`, as reported by another node.
+    pub(crate) fn wait_leaders_moved(&self, index: usize) -> Result<()> {
+        let witness = (index + 1) % self.nodes();
+        let name = self.name(index);
         wait_until("every shard has another leader", || {
             let cluster = self.status(witness)?.cluster?;
             let gone = &cluster.members.iter().find(|member| member.name == name)?.id;
@@ -468,8 +485,8 @@ impl Room {
         })
     }
 
-    /// Waits until every node has applied the same entries in every shard. Nobody may write
-    /// meanwhile.
+    /// Waits until all nodes have applied the same entries in every shard. Clients must not write during the
+    /// wait.
     pub(crate) fn wait_replicas_equal(&self) -> Result<()> {
         wait_until("every node has applied the same entries", || {
             let all = self.statuses()?;

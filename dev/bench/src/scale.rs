@@ -1,4 +1,4 @@
-//! Cost of a message in rooms of more and more nodes, under the same load.
+//! The `scale` benchmark: the cost per message under a constant load as the number of nodes grows.
 
 use std::{
     iter,
@@ -28,43 +28,44 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program.
-    #[arg(long, default_value_os_t = crate::chat_node())]
+    /// Path of the `chat-node` binary.
+    #[arg(long, default_value_os_t = crate::default_chat_node_path())]
     chat_node: PathBuf,
-    /// Another `chat-node` program, which is measured in turn with the first.
+    /// Path of a second `chat-node` binary to compare with.
     #[arg(long)]
     baseline: Option<PathBuf>,
-    /// Where the rooms keep their logs.
+    /// Comma-separated list of the log backends to measure.
     #[arg(long, value_delimiter = ',', default_value = "valkey,postgres,jetstream,raft")]
     log: Vec<Log>,
-    /// Numbers of nodes. The default is 1,2,4,8,16 with a store and 3,5,7 with Raft.
+    /// Comma-separated list of the node counts to measure. Defaults to 1,2,4,8,16 with an external store, and
+    /// to 3,5,7 with Raft.
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u16).range(1..=32))]
     nodes: Vec<u16>,
-    /// Numbers of workers in each node.
+    /// Comma-separated list of the worker thread counts per node to measure.
     #[arg(long, value_delimiter = ',', default_value = "1", value_parser = value_parser!(u16).range(1..))]
     workers: Vec<u16>,
     /// Number of channels.
     #[arg(long, default_value_t = 200, value_parser = value_parser!(u16).range(1..))]
     channels: u16,
-    /// Members of each channel. One of them writes.
+    /// Number of clients in each channel. Only one client per channel sends messages.
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u16).range(2..))]
     channel_size: u16,
-    /// Messages per second in the whole room.
+    /// Total number of messages per second, across all channels.
     #[arg(long, default_value_t = 600, value_parser = value_parser!(u32).range(1..=1_000_000))]
     rate: u32,
-    /// Number of rounds. They are interleaved.
+    /// Number of rounds. Each round measures every room once.
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u16).range(1..))]
     rounds: u16,
-    /// Seconds of each run.
+    /// Duration of each run, in seconds.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=3_600))]
     seconds: u32,
-    /// Decides the node of each member.
+    /// Seed for the random assignment of clients to nodes.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
 
 const SHARDS: u16 = 4;
-/// Threads with fewer wake-ups per message are not listed.
+/// Minimum number of wake-ups per message for a thread to be listed in the results.
 const NOTABLE_WAKE_UPS: f64 = 0.05;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -73,7 +74,7 @@ enum Log {
     Postgres,
     #[value(name = "jetstream")]
     JetStream,
-    /// One node may fail: each shard has three voters.
+    /// Raft with three voters per shard, which tolerates one node failure.
     Raft,
 }
 
@@ -88,7 +89,7 @@ impl Log {
     }
 }
 
-/// A room that is measured.
+/// The configuration of a room to measure.
 #[derive(Clone, Copy)]
 struct Subject<'a> {
     store: Option<StoreKind>,
@@ -109,7 +110,7 @@ impl Subject<'_> {
     }
 }
 
-/// A running room with its clients.
+/// A running room, with its connected clients and its measurements.
 struct Row<'a> {
     subject: Subject<'a>,
     clients: Vec<Client>,
@@ -140,8 +141,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Returns the table's lines for one kind of log. Its rooms all run at once, and get their load in turn: starting a room
-/// takes longer than a run, and an idle one uses next to no CPU.
+/// Measures all room sizes for one log backend, and returns the table rows. A `store` of `None` means Raft.
+///
+/// All rooms run concurrently, but only one is under load at a time. Starting a room takes longer than a run,
+/// and an idle room uses almost no CPU.
 fn measure(store: Option<StoreKind>, options: &Options) -> Result<String> {
     let start = |subject| Row::start(subject, options).with_context(|| subject.describe());
     let mut rows = subjects(store, options).into_iter().map(start).collect::<Result<Vec<_>>>()?;
@@ -155,7 +158,9 @@ fn measure(store: Option<StoreKind>, options: &Options) -> Result<String> {
     let results = in_turns(&rows[0].subject.log(), &rows, options.rounds, |row| {
         row.run(options.rate, options.rate * options.seconds).with_context(|| row.subject.describe())
     })?;
-    rows.iter_mut().zip(results).for_each(|(row, rounds)| row.rounds = rounds);
+    for (row, rounds) in rows.iter_mut().zip(results) {
+        row.rounds = rounds;
+    }
     let by_program = rows.chunk_by(|a, b| a.subject.is_baseline == b.subject.is_baseline);
     let messages = f64::from(options.rate * options.seconds);
     by_program.flat_map(|rows| rows.iter().map(|row| row.render(&rows[0], messages))).collect()
@@ -184,7 +189,8 @@ impl<'a> Row<'a> {
             Some(kind) => Room::over_store(subject.program, kind, nodes, SHARDS)?,
             None => Room::stateful(subject.program, nodes, SHARDS)?,
         };
-        (room.config, room.tolerate) = (without_pings(subject.workers), Some(1));
+        room.config = without_pings(subject.workers);
+        room.tolerate = Some(1);
         match &store {
             Some(store) => {
                 (0..nodes).try_for_each(|n| room.write_url(n, &store.url()))?;
@@ -194,7 +200,7 @@ impl<'a> Row<'a> {
         }
         let clients = join_all(&room, options)?;
         let row = Self { subject, clients, room, store, rounds: Vec::new() };
-        // The first message of a channel costs more than the others.
+        // Warm up, because the first message in a channel costs more than later messages.
         row.run(options.rate.max(options.channels.into()), options.channels.into())?;
         Ok(row)
     }
@@ -209,22 +215,23 @@ impl<'a> Row<'a> {
         let before = (Usage::of(&nodes)?, Usage::of(&store)?);
         let outcome = open_loop::run(&self.clients, Duration::from_secs(1) / rate, |sent| sent < messages)?;
         let (nodes, store) = (Usage::of(&nodes)?.since(&before.0), Usage::of(&store)?.since(&before.1));
-        ensure!(outcome.refused == 0, "the room refused {} messages", outcome.refused);
+        ensure!(outcome.refused == 0, "the room rejected {} messages", outcome.refused);
         Ok(Round { nodes, store, latency: percentiles(outcome.latencies).context("nothing was delivered")? })
     }
 
-    /// The line of the table. `first` is the room that this one is compared with, round by round.
-    fn render(&self, first: &Self, messages: f64) -> Result<String> {
+    /// Renders this room's table row. CPU time is also shown relative to `reference`, compared round by
+    /// round.
+    fn render(&self, reference: &Self, messages: f64) -> Result<String> {
         let of = |digits, pick: &dyn Fn(&Round) -> f64| cell(self.rounds.iter().map(pick), digits);
         let micros = |usage: &Usage| usage.cpu().as_secs_f64() * 1e6 / messages;
-        let pairs = self.rounds.iter().zip(&first.rounds);
+        let pairs = self.rounds.iter().zip(&reference.rounds);
         let bytes = self.processes()?.into_iter().map(memory).sum::<Result<u64>>()?;
         let cells = [
             self.subject.log(),
             self.subject.nodes.to_string(),
             self.subject.workers.to_string(),
             of(0, &|round| micros(&round.nodes)),
-            cell(pairs.map(|(own, first)| micros(&own.nodes) / micros(&first.nodes)), 2),
+            cell(pairs.map(|(own, reference)| micros(&own.nodes) / micros(&reference.nodes)), 2),
             if self.store.is_some() { of(0, &|round| micros(&round.store)) } else { "–".to_owned() },
             of(1, &|round| round.nodes.wake_ups().values().sum::<u64>() as f64 / messages),
             self.wake_ups_by_thread(messages),
@@ -245,13 +252,13 @@ impl<'a> Row<'a> {
     }
 }
 
-/// Connects the members of all channels. Rooms of the same size get the same placement.
+/// Connects the clients of all channels to random nodes. Rooms of the same size get the same assignment.
 fn join_all(room: &Room, options: &Options) -> Result<Vec<Client>> {
     let mut random = Random::new(options.seed);
     let mut clients = Vec::new();
     for member in 0..options.channel_size {
         let role = if member == 0 { Role::Publisher } else { Role::Subscriber };
-        // One member of every channel at a time, so that they share their commits.
+        // Join one client per channel concurrently, so that the joins are committed in batches.
         let mut joining = Vec::new();
         for number in 0..options.channels {
             let (nick, channel) = (format!("c{number}m{member}"), format!("#c{number}"));

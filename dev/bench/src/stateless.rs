@@ -1,4 +1,4 @@
-//! Chat nodes over a store, compared with a minimal relay over the same store.
+//! The `stateless` benchmark: compares a stateless room with a minimal relay that uses the same store.
 
 mod durability;
 
@@ -24,34 +24,35 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The `chat-node` program.
-    #[arg(long, default_value_os_t = crate::chat_node())]
+    /// Path of the `chat-node` binary.
+    #[arg(long, default_value_os_t = crate::default_chat_node_path())]
     chat_node: PathBuf,
-    /// Measure only this store. Can be given several times.
+    /// The store to measure. Can be repeated. Defaults to all stores.
     #[arg(long)]
     store: Vec<StoreKind>,
-    /// Compare the durability settings of the stores instead: one node over each, in a closed loop.
+    /// Compare the durability settings of the stores instead, using a single chat node under closed-loop
+    /// load.
     #[arg(long, conflicts_with_all = ["subscribers", "rate", "messages"])]
     durability: bool,
-    /// Number of rounds. They are interleaved.
+    /// Number of rounds. Each round measures every configuration once.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Clients that get every message.
+    /// Number of clients that receive every message.
     #[arg(long, default_value_t = 100)]
     subscribers: usize,
-    /// Messages per second.
+    /// Number of messages sent per second.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// Messages in each run.
+    /// Number of messages sent in each run.
     #[arg(long, default_value_t = 1000)]
     messages: u32,
 }
 
 const CHANNEL: &str = "#bench";
-/// Numbers of nodes that are measured.
+/// The room sizes to measure, in nodes.
 const NODES: [usize; 2] = [2, 4];
 
-/// A store, and a number of nodes or relays over it.
+/// A configuration to measure: the kind of store, and the number of chat nodes or relays that use it.
 #[derive(Clone, Copy)]
 struct Subject {
     store: StoreKind,
@@ -79,7 +80,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
                 subject.store.key(),
                 subject.nodes
             );
-            // The order changes with each round, so that it does not matter.
+            // Alternate the order between rounds to cancel out ordering effects.
             if round % 2 == 1 {
                 pair[0].rounds.push(bare(*subject, options)?);
                 pair[1].rounds.push(ours(*subject, options)?);
@@ -133,7 +134,9 @@ fn bare(Subject { store, nodes }: Subject, options: &Options) -> Result<RoundSta
     measure(&*server, &ids, &addresses, |relay, _| Connection::open(relay), options)
 }
 
-/// Subscribers are spread evenly over the servers, and the publisher is on the first.
+/// Sends messages at a fixed rate, and measures the delivery latency and CPU usage.
+///
+/// The subscribers are spread evenly over `addresses`, and the publisher connects to the first address.
 fn measure(
     store: &dyn StoreServer,
     processes: &[u32],
@@ -146,7 +149,7 @@ fn measure(
     let subscriber = |n: usize| client(addresses[n % addresses.len()], &format!("s{n}"), Role::Subscriber);
     let mut clients = (0..options.subscribers).map(subscriber).collect::<Result<Vec<_>>>()?;
     clients.push(client(addresses[0], "publisher", Role::Publisher)?);
-    // The servers still send lines about others who have joined.
+    // Wait for the servers to finish sending JOIN notifications.
     std::thread::sleep(Duration::from_millis(500));
     let store_processes = process_ids(store)?;
     let (before, store_before) = (used(processes)?, used(&store_processes)?);
@@ -154,7 +157,7 @@ fn measure(
         open_loop::run(&clients, Duration::from_secs(1) / options.rate, |sent| sent < options.messages)?;
     let spent = used(processes)? - before;
     let store_spent = used(&store_processes)? - store_before;
-    ensure!(outcome.refused == 0, "the room refused {} messages", outcome.refused);
+    ensure!(outcome.refused == 0, "the room rejected {} messages", outcome.refused);
     let deliveries = outcome.latencies.len() as f64;
     let [p50, p99] =
         percentiles(outcome.latencies).context("--messages and --subscribers must be at least 1")?;

@@ -1,4 +1,4 @@
-//! Servers of every kind of store, on this host.
+//! Starts local Valkey, PostgreSQL and JetStream servers as stores for stateless rooms.
 
 mod replicated;
 
@@ -12,7 +12,7 @@ use fixtures::StoreServer;
 pub(crate) use self::replicated::ReplicatedStore;
 use crate::process::{descendants, has_ended};
 
-/// The room's name in its store.
+/// The room name under which the nodes store their log.
 const ROOM: &str = "lounge";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -24,7 +24,7 @@ pub(crate) enum StoreKind {
 }
 
 impl StoreKind {
-    /// Name of the store in commands.
+    /// Returns the store's name as it is written on the command line.
     pub(crate) fn key(self) -> &'static str {
         match self {
             Self::Valkey => "valkey",
@@ -33,7 +33,7 @@ impl StoreKind {
         }
     }
 
-    /// The log of a node that reads the store's URL from this file.
+    /// Returns the log configuration for a node that reads the store's URL from `url_file`.
     pub(crate) fn log(self, shards: u16, url_file: PathBuf) -> LogConfig {
         let (room, ca_file) = (ROOM.to_owned(), None);
         match self {
@@ -53,7 +53,7 @@ impl StoreKind {
         }
     }
 
-    /// Starts a server that keeps what it has acknowledged when it is killed.
+    /// Starts a server whose acknowledged writes survive if its process is killed.
     pub(crate) fn start(self) -> Box<dyn StoreServer> {
         match self {
             Self::Valkey => Box::new(chat_valkey::test_server::TestServer::start()),
@@ -62,7 +62,8 @@ impl StoreKind {
         }
     }
 
-    /// The same with the server's default sizes of buffers and log. Those of tests are too small for gigabytes.
+    /// Starts a server with its default buffer and WAL sizes. The sizes used in tests are too small for
+    /// gigabytes of data.
     pub(crate) fn start_for_much_data(self) -> Box<dyn StoreServer> {
         match self {
             Self::Postgres => Box::new(chat_postgres::test_server::TestServer::start_with(&[
@@ -74,12 +75,12 @@ impl StoreKind {
         }
     }
 
-    /// Starts a server that flushes every write before it acknowledges it.
+    /// Starts a server that fsyncs every write before acknowledging it.
     pub(crate) fn start_flushing(self) -> Box<dyn StoreServer> {
         match self {
-            // Needs a newer version than faults do.
+            // This needs a later NATS version than the fault tests do.
             Self::JetStream => Box::new(chat_jetstream::test_server::TestServer::start_flushing(1, true)),
-            // Enough for the largest rooms.
+            // Allow enough connections for the largest rooms.
             Self::Postgres => {
                 Box::new(chat_postgres::test_server::TestServer::start_with(&["max_connections=400"]))
             }
@@ -87,8 +88,7 @@ impl StoreKind {
         }
     }
 
-    /// Starts servers that have copies of everything that they acknowledge, so that another one can
-    /// take over without loss.
+    /// Starts a replicated store that can fail over without losing acknowledged writes.
     pub(crate) fn start_replicated(self) -> Box<dyn ReplicatedStore> {
         match self {
             Self::Valkey => Box::new(replicated::Valkey::start()),
@@ -98,18 +98,18 @@ impl StoreKind {
     }
 }
 
-/// Restarts a server that ended by itself, as a supervisor does. Returns whether it had ended.
+/// Restarts the server if its process has exited, as a supervisor would. Returns whether it was restarted.
 pub(crate) fn restart_ended(server: &mut dyn StoreServer) -> bool {
-    let has_ended = server.process_id().is_none_or(has_ended);
-    if has_ended {
+    let needs_restart = server.process_id().is_none_or(has_ended);
+    if needs_restart {
         server.kill();
         server.run();
     }
-    has_ended
+    needs_restart
 }
 
-/// All processes of a server.
+/// Returns the IDs of the server's main process and all its descendants.
 pub(crate) fn process_ids(server: &dyn StoreServer) -> Result<Vec<u32>> {
-    let first = server.process_id().context("the store does not run")?;
+    let first = server.process_id().context("the store is not running")?;
     Ok([vec![first], descendants(first)?].concat())
 }

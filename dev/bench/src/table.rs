@@ -1,4 +1,4 @@
-//! Tables that compare rows by their medians over the rounds, with the range.
+//! Renders benchmark results as Markdown tables, with the median and range over all rounds.
 
 use std::{fmt::Write, time::Duration};
 
@@ -10,9 +10,9 @@ use crate::load::closed_loop::{IN_FLIGHT, Measurement};
 pub(crate) struct RoundStats {
     pub(crate) p50: Duration,
     pub(crate) p99: Duration,
-    /// CPU time of the servers for each delivery.
+    /// CPU time that the chat nodes or relays used per delivered message.
     pub(crate) cpu: Duration,
-    /// CPU time of the store for each message.
+    /// CPU time that the store used per published message.
     pub(crate) store_cpu: Duration,
 }
 
@@ -21,7 +21,8 @@ pub(crate) struct Row {
     pub(crate) rounds: Vec<RoundStats>,
 }
 
-/// Measures each row once a round, and begins each round with another. Returns the results by row, then by round.
+/// Measures every row once per round, rotating the order between rounds. Returns the results indexed by row,
+/// then by round.
 pub(crate) fn in_turns<R, T>(
     title: &str,
     rows: &[R],
@@ -38,7 +39,7 @@ pub(crate) fn in_turns<R, T>(
     Ok(results)
 }
 
-/// A Markdown table of the rows.
+/// Renders the latency and CPU usage of each row as a Markdown table.
 pub(crate) fn render(rows: &[Row]) -> String {
     let mut out = String::new();
     out.push_str("| | p50 ms | p99 ms | servers' CPU µs per delivery | store's CPU µs per message |\n|---|---|---|---|---|\n");
@@ -54,13 +55,15 @@ pub(crate) fn render(rows: &[Row]) -> String {
     out
 }
 
-/// Median of the differences or ratios between two rows, which are taken round by round.
-pub(crate) fn paired(rows: (&Row, &Row), of: impl Fn(&RoundStats, &RoundStats) -> f64) -> f64 {
-    median(rows.0.rounds.iter().zip(&rows.1.rounds).map(|(a, b)| of(a, b)))
+/// Applies `compare` to the two rows' results of each round, and returns the median.
+pub(crate) fn paired(rows: (&Row, &Row), compare: impl Fn(&RoundStats, &RoundStats) -> f64) -> f64 {
+    median(rows.0.rounds.iter().zip(&rows.1.rounds).map(|(a, b)| compare(a, b)))
 }
 
-/// A Markdown table of closed loops. Each row has a name, and its measurements by number of messages in flight, then by
-/// round.
+/// Renders the results of closed-loop runs as a Markdown table.
+///
+/// Each row consists of a name and, for each concurrency level in [`IN_FLIGHT_COUNTS`], the measurements of
+/// all rounds.
 pub(crate) fn render_closed_loops<'a>(
     rows: impl Iterator<Item = (&'a str, &'a [Vec<Measurement>; IN_FLIGHT.len()])>,
 ) -> String {
@@ -82,13 +85,13 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     spread(values)[1]
 }
 
-/// The median of the values, and their range.
+/// Formats `values` as `median (min–max)`, with `digits` decimal places.
 pub(crate) fn cell(values: impl Iterator<Item = f64>, digits: usize) -> String {
     let [lowest, median, highest] = spread(values);
     format!("{median:.digits$} ({lowest:.digits$}–{highest:.digits$})")
 }
 
-/// The lowest value, the median and the highest value.
+/// Returns the minimum, median and maximum of `values`. Panics if there are no values.
 fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
     let mut all: Vec<f64> = values.collect();
     all.sort_by(f64::total_cmp);

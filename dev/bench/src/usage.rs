@@ -1,24 +1,26 @@
-//! CPU time and wake-ups of threads during a run. The scheduler counts nanoseconds, so a run of a second is enough.
+//! Measures the CPU time and wake-ups of threads. The scheduler's statistics have nanosecond resolution, so a
+//! one-second run is long enough.
 
 use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 
-/// Processor time and wake-ups of the threads of some processes, by thread id. A thread that has ended is missing.
+/// The CPU time and wake-up count of each thread in a set of processes, keyed by thread ID. Threads that have
+/// exited are not included.
 pub(crate) struct Usage(BTreeMap<u32, Thread>);
 
 struct Thread {
     name: String,
     cpu: Duration,
-    /// Voluntary context switches: the thread slept, and had to be woken.
+    /// Number of voluntary context switches, each of which means that the thread slept and was woken.
     wake_ups: u64,
 }
 
 impl Usage {
-    /// The usage since the processes started.
+    /// Reads the cumulative usage of all threads of the given processes from `/proc`.
     pub(crate) fn of(processes: &[u32]) -> Result<Self> {
         let mut threads = BTreeMap::new();
-        // Processes and threads may end meanwhile.
+        // Ignore read errors, because processes and threads may exit at any time.
         for tasks in processes.iter().filter_map(|id| fs::read_dir(format!("/proc/{id}/task")).ok()) {
             threads.extend(tasks.flatten().filter_map(|task| read_thread(&task.path()).ok()));
         }
@@ -43,7 +45,8 @@ impl Usage {
         self.0.values().map(|thread| thread.cpu).sum()
     }
 
-    /// Wake-ups by the threads' names, without their numbers.
+    /// Returns the number of wake-ups per thread name. Threads whose names differ only in a numeric suffix
+    /// are summed.
     pub(crate) fn wake_ups(&self) -> BTreeMap<&str, u64> {
         let mut by_name = BTreeMap::new();
         for Thread { name, wake_ups, .. } in self.0.values() {

@@ -1,4 +1,4 @@
-//! A stream in NATS JetStream.
+//! The relay's JetStream backend, which stores lines in a stream.
 
 use anyhow::{Context as _, Result};
 use async_nats::jetstream::{
@@ -77,7 +77,7 @@ impl super::Follower for Follower {
                     None => return Ok(()),
                 }
             }
-            None.context("the consumer ended")
+            None.context("the consumer was closed")
         })
     }
 }

@@ -1,5 +1,5 @@
-//! A table in PostgreSQL. The notification of each commit holds its lines, so that nobody has to read the
-//! table.
+//! The relay's PostgreSQL backend, which stores lines in a table. Each line is also sent as a notification,
+//! so followers never read the table.
 
 use std::future::poll_fn;
 
@@ -12,14 +12,14 @@ use tokio_postgres::{AsyncMessage, Client, NoTls, Statement};
 
 use super::STREAM;
 
-/// Connects, and returns the notifications that arrive.
+/// Connects to PostgreSQL. Returns the client and a channel that receives the payloads of notifications.
 async fn connect(url: &str) -> Result<(Client, mpsc::UnboundedReceiver<String>)> {
     let (client, mut connection) = tokio_postgres::connect(url, NoTls).await?;
     let (sender, notifications) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
             if let AsyncMessage::Notification(notification) = message {
-                // Those who only write do not listen.
+                // Appenders drop the receiver, so ignore send errors.
                 let _ = sender.send(notification.payload().to_owned());
             }
         }
@@ -68,7 +68,7 @@ impl Follower {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (client, notifications) = runtime.block_on(async {
             let (client, notifications) = connect(url).await?;
-            // Only one of several relays creates the table.
+            // The advisory lock keeps concurrent relays from racing to create the table.
             let listen = format!(
                 "SELECT pg_advisory_xact_lock(1); CREATE TABLE IF NOT EXISTS {STREAM} (id bigserial PRIMARY KEY, line \
                  text NOT NULL); LISTEN {STREAM}"
@@ -82,7 +82,7 @@ impl Follower {
 
 impl super::Follower for Follower {
     fn read(&mut self, chunk: &mut Vec<u8>) -> Result<()> {
-        let first = self.runtime.block_on(self.notifications.recv()).context("the connection ended")?;
+        let first = self.runtime.block_on(self.notifications.recv()).context("the connection was closed")?;
         chunk.extend_from_slice(first.as_bytes());
         while let Ok(next) = self.notifications.try_recv() {
             chunk.extend_from_slice(next.as_bytes());

@@ -1,4 +1,4 @@
-//! A stream in Valkey or Redis.
+//! The relay's Valkey and Redis backend, which stores lines in a stream.
 
 use anyhow::{Context, Result};
 use redis::{Connection, Value};
@@ -7,7 +7,7 @@ use super::STREAM;
 
 fn connect(address: &str) -> Result<Connection> {
     let client = redis::Client::open(format!("redis://{address}"))?;
-    client.get_connection().context("the store does not answer")
+    client.get_connection().context("cannot connect to the store")
 }
 
 pub(super) struct Appender(Connection);
@@ -42,7 +42,7 @@ impl Follower {
 
 impl super::Follower for Follower {
     fn read(&mut self, chunk: &mut Vec<u8>) -> Result<()> {
-        let answer: Value = redis::cmd("XREAD")
+        let reply: Value = redis::cmd("XREAD")
             .arg("COUNT")
             .arg(128)
             .arg("BLOCK")
@@ -51,21 +51,23 @@ impl super::Follower for Follower {
             .arg(STREAM)
             .arg(&self.last)
             .query(&mut self.connection)?;
-        read_entries(answer, &mut self.last, chunk);
+        read_entries(reply, &mut self.last, chunk);
         Ok(())
     }
 }
 
-/// Extracts the payloads from `[[key, [[id, [name, payload]], …]]]`.
-fn read_entries(answer: Value, last: &mut String, chunk: &mut Vec<u8>) {
-    let Value::Array(streams) = answer else { return };
+/// Appends the payloads of an `XREAD` reply to `chunk`, and sets `last_id` to the ID of the last entry.
+///
+/// The reply has the form `[[key, [[id, [name, payload]], …]]]`.
+fn read_entries(reply: Value, last_id: &mut String, chunk: &mut Vec<u8>) {
+    let Value::Array(streams) = reply else { return };
     for stream in streams {
         let Value::Array(mut pair) = stream else { continue };
         let Some(Value::Array(entries)) = pair.pop() else { continue };
         for entry in entries {
             let Value::Array(entry) = entry else { continue };
             if let [Value::BulkString(id), Value::Array(fields)] = &entry[..] {
-                *last = String::from_utf8_lossy(id).into_owned();
+                *last_id = String::from_utf8_lossy(id).into_owned();
                 if let Some(Value::BulkString(payload)) = fields.get(1) {
                     chunk.extend_from_slice(payload);
                 }

@@ -1,4 +1,5 @@
-//! A process with many clients. It reports ten times a second what they experience, until its input ends.
+//! A child process that simulates many clients. It prints a report ten times per second until its stdin is
+//! closed.
 
 use std::{
     io::Read,
@@ -21,15 +22,16 @@ use socket2::{Domain, Socket, Type};
 
 use crate::load::{ANSWERED_WITHIN, connection::Connection};
 
-/// Time between a lost connection and the next attempt. Most clients wait for longer.
+/// Delay before a disconnected client reconnects. Most real clients wait longer.
 const PAUSE: Duration = Duration::from_millis(200);
 const REPORT_EVERY: Duration = Duration::from_millis(100);
-/// The more connections one address has to the same node, the longer Linux searches for a free port.
+/// Number of clients that share a source IP address. It is kept low because Linux takes longer to find a free
+/// port as an address gets more connections.
 const CLIENTS_PER_ADDRESS: usize = 100;
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Number of the first client; those of other processes have others.
+    /// Index of this process's first client, so that client indexes are unique across processes.
     #[arg(long)]
     first: usize,
     #[arg(long)]
@@ -42,23 +44,24 @@ pub(crate) struct Options {
     write_every_ms: u64,
     #[arg(long)]
     per_second: f64,
-    /// Clients register again instead of resuming their sessions.
+    /// Make clients register again after a disconnect instead of resuming their sessions.
     #[arg(long)]
     ordinary: bool,
 }
 
-/// Counts of a process's clients so far: one line of its output.
+/// Statistics about the clients of one process. Each report is printed as one line on stdout.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Report {
-    /// Clients that are in the room and in their channel now.
+    /// Number of clients that are currently connected and have joined their channel.
     pub(super) here: u64,
-    /// Connections that were opened.
+    /// Total number of connection attempts.
     pub(super) connections: u64,
-    /// Slowest acknowledgement since the last report, of a client that has never lost its connection.
+    /// Highest acknowledgement latency since the last report, in milliseconds. Clients that were ever
+    /// disconnected are excluded.
     pub(super) slowest_ms: u64,
     pub(super) faults: Faults,
     pub(super) lost_sessions: u64,
-    /// Connections to each node that were lost after they had led into the room.
+    /// For each node, the number of clients that were disconnected from it after joining their channel.
     pub(super) ended: Vec<u64>,
 }
 
@@ -88,9 +91,9 @@ struct Slot {
     member: Member,
     address: Ipv4Addr,
     connection: Option<Connection>,
-    /// The node of the current or last connection.
+    /// Index of the node that the client is connected to, or will connect to next.
     node: usize,
-    /// When the next connection may begin.
+    /// Earliest time of the next connection attempt, measured from the start of the process.
     at: Duration,
     has_lost_connection: bool,
 }
@@ -101,7 +104,7 @@ struct Crowd {
     slots: Vec<Slot>,
     report: Report,
     buffer: Vec<u8>,
-    /// Lines that a member has just written.
+    /// Scratch buffer for the lines that a client is about to send.
     said: String,
 }
 
@@ -111,13 +114,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         write_every: Duration::from_millis(options.write_every_ms),
         resumes: !options.ordinary,
     };
-    let ends = Arc::new(AtomicBool::new(false));
+    let should_stop = Arc::new(AtomicBool::new(false));
     std::thread::spawn({
-        let ends = Arc::clone(&ends);
+        let should_stop = Arc::clone(&should_stop);
         move || {
-            // The parent closes the input, or has ended.
+            // Blocks until the parent closes stdin or exits.
             let _ = std::io::stdin().read_to_end(&mut Vec::new());
-            ends.store(true, Ordering::Relaxed);
+            should_stop.store(true, Ordering::Relaxed);
         }
     });
     let began = Instant::now();
@@ -145,7 +148,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         for event in &events {
             crowd.transfer(event.token().0, now);
         }
-        let writes = !ends.load(Ordering::Relaxed);
+        let writes = !should_stop.load(Ordering::Relaxed);
         if now >= next_report {
             next_report = now + REPORT_EVERY;
             crowd.advance(now, writes);
@@ -161,13 +164,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
 }
 
-/// The loopback address of a client.
-fn address(number: usize) -> Ipv4Addr {
-    let number = u32::try_from(number / CLIENTS_PER_ADDRESS).unwrap_or_default();
-    Ipv4Addr::from_bits(Ipv4Addr::new(127, 0, 1, 1).to_bits() + number)
+/// Returns the loopback address that the client with this index connects from.
+fn address(client_index: usize) -> Ipv4Addr {
+    let offset = u32::try_from(client_index / CLIENTS_PER_ADDRESS).unwrap_or_default();
+    Ipv4Addr::from_bits(Ipv4Addr::new(127, 0, 1, 1).to_bits() + offset)
 }
 
-/// Begins a connection.
+/// Starts a non-blocking TCP connection from the source address `from` to `to`.
 fn open(from: Ipv4Addr, to: SocketAddr) -> std::io::Result<Connection> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
@@ -181,8 +184,9 @@ fn open(from: Ipv4Addr, to: SocketAddr) -> std::io::Result<Connection> {
 }
 
 impl Crowd {
-    /// Opens connections that are due, ends those that take too long, and writes messages.
-    fn advance(&mut self, now: Duration, writes: bool) {
+    /// Starts the connection attempts that are due, and closes connections that have timed out. Also sends
+    /// new messages if `send_messages` is set.
+    fn advance(&mut self, now: Duration, send_messages: bool) {
         for n in 0..self.slots.len() {
             let slot = &mut self.slots[n];
             match &slot.connection {
@@ -190,7 +194,7 @@ impl Crowd {
                 None => {}
                 Some(_) if slot.member.gives_up(now) => self.leave(n, now),
                 Some(_) => {
-                    slot.member.write(now, writes, &mut self.said);
+                    slot.member.write(now, send_messages, &mut self.said);
                     self.send(n, now);
                 }
             }
@@ -210,19 +214,21 @@ impl Crowd {
         self.said.clear();
     }
 
-    /// Ends a connection; the next one leads to another node. Clients of one node spread over all others, as behind
-    /// a Service.
-    fn leave(&mut self, n: usize, now: Duration) {
-        let slot = &mut self.slots[n];
+    /// Closes a client's connection and schedules a reconnect to another node.
+    ///
+    /// The clients of one node are spread over all other nodes, as a Kubernetes Service would do.
+    fn leave(&mut self, index: usize, now: Duration) {
+        let slot = &mut self.slots[index];
         if slot.member.is_here {
             self.report.ended[slot.node] += 1;
             slot.has_lost_connection = true;
         }
         slot.member.disconnected();
-        (slot.connection, slot.at) = (None, now + PAUSE);
+        slot.connection = None;
+        slot.at = now + PAUSE;
         self.said.clear();
         let others = self.nodes.len() - 1;
-        slot.node = (slot.node + 1 + (n / self.nodes.len()) % others.max(1)) % self.nodes.len();
+        slot.node = (slot.node + 1 + (index / self.nodes.len()) % others.max(1)) % self.nodes.len();
     }
 
     fn transfer(&mut self, n: usize, now: Duration) {
@@ -232,9 +238,10 @@ impl Crowd {
         }
     }
 
-    /// Gives a member the lines that have arrived. Returns `None` if its connection ends.
-    fn receive(&mut self, n: usize, now: Duration) -> Option<()> {
-        let Slot { member, connection, has_lost_connection, .. } = &mut self.slots[n];
+    /// Reads and handles all lines that have arrived for a client. Returns `None` if the connection must be
+    /// closed.
+    fn receive(&mut self, index: usize, now: Duration) -> Option<()> {
+        let Slot { member, connection, has_lost_connection, .. } = &mut self.slots[index];
         let Some(connection) = connection else { return Some(()) };
         while connection.read(&mut self.buffer).ok()? {
             let mut leaves = false;
@@ -262,18 +269,19 @@ impl Crowd {
         }
     }
 
-    /// Whether everybody is there, and has the last message of the channel's writer.
+    /// Returns whether every client is connected and has received the last message sent to its channel.
     fn is_complete(&self) -> bool {
         self.slots.iter().all(|slot| slot.member.is_here && !slot.member.waits())
             && self.final_faults() == self.faults()
     }
 
-    /// The faults that the members have noticed.
+    /// Returns the lost, duplicated and reordered messages that the clients have detected so far.
     fn faults(&self) -> Faults {
         self.slots.iter().map(|slot| slot.member.faults(0)).sum()
     }
 
-    /// The faults if nothing more arrives.
+    /// Returns the counts of lost, duplicated and reordered messages, treating every undelivered message as
+    /// lost.
     fn final_faults(&self) -> Faults {
         let size = self.slots.first().map_or(1, |slot| slot.member.channel_size());
         let of_channel = |channel: &[Slot]| {

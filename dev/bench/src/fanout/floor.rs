@@ -1,4 +1,5 @@
-//! The floor: a loop that copies the bytes of one socket to all others, and does not look at them.
+//! The baseline for fan-out: a loop that copies bytes from one socket to all other sockets without parsing
+//! them.
 
 use std::{
     io::{Read, Write},
@@ -12,7 +13,8 @@ use rustls::{ServerConnection, StreamOwned};
 
 use super::tls;
 
-/// The first bytes of a client. The publisher comes last.
+/// The byte that a client sends first to identify itself as a reader. All readers must connect before the
+/// publisher.
 pub(super) const READER: &str = "R";
 pub(super) const PUBLISHER: &str = "P";
 pub(super) const WELCOME: &str = "welcome";
@@ -31,7 +33,7 @@ trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
-/// Runs until the publisher leaves.
+/// Accepts clients, then copies the publisher's bytes to every reader until the publisher disconnects.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let tls = options.tls.as_deref().map(tls::server).transpose()?;
     let listener = TcpListener::bind(options.listen)?;
@@ -44,7 +46,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             None => Box::new(socket),
         };
         let mut role = [0];
-        // The first connection only finds out whether the loop listens.
+        // The first connection is only a readiness probe, and sends nothing.
         if client.read_exact(&mut role).is_ok() {
             writeln!(client, "{WELCOME}")?;
             if role == PUBLISHER.as_bytes() {

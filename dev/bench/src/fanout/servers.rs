@@ -1,4 +1,4 @@
-//! The servers that are compared: their settings, and how a client joins them.
+//! Configures and starts the servers of the `fanout` benchmark, and connects clients to them.
 
 use std::{
     env, fs,
@@ -32,12 +32,13 @@ use crate::{
 };
 
 const CHANNEL: &str = "#bench";
-/// A file system in memory.
+/// Path of an in-memory file system.
 const TMPFS: &str = "/dev/shm";
 
 const REDIS_SETTINGS: &str = "save \"\"\nappendonly no\nclient-output-buffer-limit pubsub 0 0 0\n";
 const NATS_SETTINGS: &str = "ping_interval: \"24h\"\n";
-/// ngircd reads the rest of a longer TLS record only when the next one arrives.
+/// Maximum size of the TLS records sent to ngircd. ngircd does not read the rest of a longer record until the
+/// next record arrives.
 const NGIRCD_RECORD_BYTES: usize = 2048;
 const NGIRCD_SETTINGS: &str = "[Limits]\nMaxConnectionsIP = 0\nMaxPenaltyTime = 0\nPingTimeout = 86400\n\
     [Options]\nDNS = no\nIdent = no\nPAM = no\n";
@@ -54,7 +55,8 @@ pub(super) enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Storage {
     Disk,
-    /// The durability class of the peers. The node does the same work, but a flush returns at once.
+    /// Stores data on tmpfs, where fsync returns immediately. This matches the other servers, which persist
+    /// nothing.
     Memory,
 }
 
@@ -63,12 +65,12 @@ impl Kind {
         transport != Transport::WebSocket || !matches!(self, Self::Redis | Self::Ngircd(_))
     }
 
-    /// Durability class, version and settings.
+    /// Returns a description of the server's durability, version and settings for the report.
     pub(super) fn describe(&self) -> Result<String> {
         let (mut command, settings, more) = match self {
             Self::Floor => {
                 return Ok(
-                    "stores nothing. One blocking read, then one write for each reader; beside WebSockets, \
+                    "stores nothing. One blocking read, then one write for each reader; in the WebSocket tables, \
                            over plain TCP"
                         .to_owned(),
                 );
@@ -90,9 +92,9 @@ impl Kind {
     }
 }
 
-/// A server that runs as long as this value.
+/// A running server under test. Dropping it kills the process.
 pub(super) struct Server {
-    // First, so that it ends before its directory is removed.
+    // Declared first, so that the process is killed before its directory is removed.
     pub(super) process: Process,
     _directory: TempDir,
     kind: Kind,
@@ -109,27 +111,27 @@ impl Server {
         };
         let (address, mut tls) = (reserve(), tls::issue(directory.path())?);
         tls.max_fragment_size = matches!(kind, Kind::Ngircd(_)).then_some(NGIRCD_RECORD_BYTES);
-        let place = Place { directory: directory.path(), address, transport };
+        let launcher = Place { directory: directory.path(), address, transport };
         let mut process = match &kind {
-            Kind::Floor => place.floor(),
-            Kind::ChatNode { program, .. } => place.chat_node(program),
-            Kind::Redis => place.start(&mut valkey::program()?, &place.redis()),
-            // With more threads, it writes smaller batches and delivers less.
+            Kind::Floor => launcher.floor(),
+            Kind::ChatNode { program, .. } => launcher.chat_node(program),
+            Kind::Redis => launcher.start(&mut valkey::program()?, &launcher.redis()),
+            // With more threads, NATS writes smaller batches and has lower throughput.
             Kind::Nats(program) => {
-                place.start(Command::new(program).env("GOMAXPROCS", "1").arg("--config"), &place.nats())
+                launcher.start(Command::new(program).env("GOMAXPROCS", "1").arg("--config"), &launcher.nats())
             }
             Kind::Ngircd(program) => {
-                place.start(Command::new(program).args(["--nodaemon", "--config"]), &place.ngircd())
+                launcher.start(Command::new(program).args(["--nodaemon", "--config"]), &launcher.ngircd())
             }
         }?;
         process.wait_until_listening(address)?;
         Ok(Self { process, _directory: directory, kind, transport, address, tls: Arc::new(tls) })
     }
 
-    /// Connects the readers, and then the publisher.
-    pub(super) fn join(&self, readers: u16) -> Result<Vec<Client>> {
+    /// Connects `reader_count` readers and one publisher. The publisher is the last client returned.
+    pub(super) fn join(&self, reader_count: u16) -> Result<Vec<Client>> {
         let reader = |n| self.join_one(&format!("r{n}"), Role::Subscriber);
-        let mut clients = (0..readers).map(reader).collect::<Result<Vec<_>>>()?;
+        let mut clients = (0..reader_count).map(reader).collect::<Result<Vec<_>>>()?;
         clients.push(self.join_one("p", Role::Publisher)?);
         Ok(clients)
     }
@@ -154,15 +156,15 @@ impl Server {
             (Kind::Redis, _) => Some((format!("SUBSCRIBE {CHANNEL}\r\n"), ":1")),
             (Kind::Nats(_), Role::Publisher) => Some((format!("{connect}PING\r\n"), "PONG")),
             (Kind::Nats(_), _) => Some((format!("{connect}SUB {CHANNEL} 1\r\nPING\r\n"), "PONG")),
-            // With this mode, it runs more of the client's commands between two writes.
+            // With mode +F, ngircd processes more of the publisher's commands between two writes.
             (Kind::Ngircd(_), Role::Publisher) => {
                 Some((format!("OPER bench bench\r\nMODE {nick} +F\r\n"), "+F"))
             }
             (Kind::ChatNode { .. } | Kind::Ngircd(_), _) => None,
         };
-        if let Some((lines, answer)) = greeting {
+        if let Some((lines, expected_reply)) = greeting {
             connection.queue(&lines);
-            connection.wait_for_line(answer, ANSWERED_WITHIN)?;
+            connection.wait_for_line(expected_reply, ANSWERED_WITHIN)?;
         }
         Ok(Client::new(connection, CHANNEL, role).speaking(dialect))
     }
@@ -179,7 +181,7 @@ impl Server {
     }
 }
 
-/// Where a server has its files, and where and how it listens.
+/// Starts a server with a given working directory, listen address and transport.
 struct Place<'a> {
     directory: &'a Path,
     address: SocketAddr,
@@ -212,7 +214,7 @@ impl Place<'_> {
         Ok(Node::start(Command::new(program), &config)?.process)
     }
 
-    /// Starts a program whose last argument is a file with this configuration.
+    /// Writes `config` to a file, and starts `command` with that file's path as its last argument.
     fn start(&self, command: &mut Command, config: &str) -> Result<Process> {
         let file = self.directory.join("server.conf");
         fs::write(&file, config)?;

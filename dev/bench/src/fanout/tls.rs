@@ -1,4 +1,4 @@
-//! The same kind of certificate, and the same cipher, for every server.
+//! TLS setup that gives every server the same kind of certificate and the same cipher suite.
 
 use std::{
     fs,
@@ -19,12 +19,13 @@ use crate::load::layer::Layer;
 
 const NAME: &str = "bench.test";
 
-/// The files of the certificate and of its key.
+/// Returns the paths of the certificate and the private key in `directory`.
 pub(super) fn files(directory: &Path) -> [PathBuf; 2] {
     ["tls.crt", "tls.key"].map(|name| directory.join(name))
 }
 
-/// Writes the [`files`], and returns the configuration of clients that trust them.
+/// Writes a new server certificate and key to `directory`, and returns a client configuration that trusts the
+/// certificate.
 pub(super) fn issue(directory: &Path) -> Result<ClientConfig> {
     let authority = Authority::default();
     let (pair, [certificate, key]) = (authority.issue(NAME), files(directory));
@@ -38,7 +39,7 @@ pub(super) fn issue(directory: &Path) -> Result<ClientConfig> {
 
 pub(super) fn client(config: &Arc<ClientConfig>) -> Result<Layer> {
     let mut connection = ClientConnection::new(Arc::clone(config), NAME.try_into()?)?;
-    // A whole window is written at once.
+    // Remove the buffer limit, because all messages in flight may be written at once.
     connection.set_buffer_limit(None);
     Ok(Layer::Tls(Box::new(connection)))
 }

@@ -1,6 +1,7 @@
-//! Faults of clocks. libfaketime shows a node another time; the clock of the host stays as it is.
+//! Clock faults. libfaketime changes the time that a node sees, without affecting the host's clock.
 //!
-//! The clocks are further ahead than history is kept, so the checks after each scenario notice if it expired.
+//! The clock offset exceeds the history retention period, so the checks after each scenario detect history
+//! that expired by mistake.
 
 use std::{
     fs,
@@ -16,12 +17,14 @@ use harness::wait_until;
 use super::env::{FaultEnv, Proof};
 use crate::load::channel_in_each_shard;
 
-/// The dynamic linker fills in `$LIB`. The program `faketime` would run the node as its child, out of the reach of
-/// signals.
+/// Path of the libfaketime library to preload. The dynamic linker expands `$LIB`.
+///
+/// The `faketime` wrapper is not used, because it would run the node as a child process that our signals do
+/// not reach.
 const LIBRARY: &str = "/usr/$LIB/faketime/libfaketimeMT.so.1";
 
 const DAYS_AHEAD: u64 = 30;
-/// Most that the time of a message may differ from the host's to count as right.
+/// Maximum difference between a message's timestamp and the host's clock that still counts as correct.
 const TOLERATED: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy)]
@@ -30,7 +33,9 @@ enum Clock {
     Ahead,
 }
 
-/// In a stateful room, the node that orders the entries of a shard also dates them.
+/// Sets the clock of the node `victim` ahead, and checks that timestamps stay correct while it leads a shard.
+///
+/// In a stateful room, a shard's leader assigns the timestamps.
 pub(super) fn leader_ahead<T>(env: &mut FaultEnv<'_, T>, victim: usize) -> Result<Proof> {
     restart_with(env, &[victim], Clock::Ahead)?;
     wait_until("the node with the wrong clock leads a channel shard", || {
@@ -39,19 +44,24 @@ pub(super) fn leader_ahead<T>(env: &mut FaultEnv<'_, T>, victim: usize) -> Resul
     check_without_effect(env, &[victim])
 }
 
-/// In a stateless room, the store dates the entries. All nodes have the wrong time, so the one that runs the background
-/// jobs has it too.
+/// Sets the clocks of all nodes of a stateless room ahead, and checks that timestamps stay correct.
+///
+/// The store assigns the timestamps. Changing every clock ensures that the node that runs the background jobs
+/// is affected.
 pub(super) fn ahead_of_store<T>(env: &mut FaultEnv<'_, T>) -> Result<Proof> {
     let nodes = env.others(&[]);
     restart_with(env, &nodes, Clock::Ahead)?;
     check_without_effect(env, &nodes)
 }
 
-/// The clocks jump while the nodes run. No node of a stateful room knows better, so the time of the log jumps too, and
-/// has to come back.
+/// Moves the clocks of all running nodes ahead and back again, and checks that timestamps become correct
+/// again.
+///
+/// A stateful room has no other time source, so its timestamps are expected to jump with the clocks.
 pub(super) fn all_ahead<T>(env: &mut FaultEnv<'_, T>) -> Result<Proof> {
     let nodes = env.others(&[]);
-    // A jump empties the replay buffers, so a client that is away at that moment is told of a gap.
+    // A clock jump empties the replay buffers, so a client that is disconnected at that moment would resume
+    // with a gap.
     env.load.keep_readers_connected();
     restart_with(env, &nodes, Clock::Right)?;
     set_clock(env, Clock::Ahead)?;
@@ -61,12 +71,13 @@ pub(super) fn all_ahead<T>(env: &mut FaultEnv<'_, T>) -> Result<Proof> {
     // The nodes compare their clocks only every few seconds.
     wait_until("new messages have the right time again", || check_dates(env, nodes[0]).ok())?;
     Ok(match error > TOLERATED {
-        true => Proof::Seen(format!("messages were dated {:.0} days ahead, then rightly", days(error))),
+        true => Proof::Seen(format!("timestamps were {:.0} days ahead, then correct", days(error))),
         false => Proof::NotSeen("no message had the wrong time".to_owned()),
     })
 }
 
-/// Checks that messages have the right time while the clocks of these nodes are ahead, and once they are corrected.
+/// Checks that message timestamps are correct while the clocks of `nodes` are ahead, and again after the
+/// clocks are corrected.
 fn check_without_effect<T>(env: &mut FaultEnv<'_, T>, nodes: &[usize]) -> Result<Proof> {
     thread::sleep(env.duration);
     let libraries = fs::read_to_string(format!("/proc/{}/maps", env.room.process(nodes[0])?.id()))?;
@@ -76,12 +87,13 @@ fn check_without_effect<T>(env: &mut FaultEnv<'_, T>, nodes: &[usize]) -> Result
     Ok(match libraries.contains("libfaketime") {
         true => Proof::Seen(format!("{DAYS_AHEAD} days ahead, messages had the right time")),
         false => Proof::NotSeen(format!(
-            "the node did not load {LIBRARY}: that is missing, or the node is a static program"
+            "the node did not load {LIBRARY}: the library is missing, or the binary is statically linked"
         )),
     })
 }
 
-/// Sets the clock of all nodes that run with libfaketime. Returns the file in which they look it up every second.
+/// Sets the fake clock of all nodes that run with libfaketime. Returns the path of the offset file, which
+/// libfaketime rereads every second.
 fn set_clock<T>(env: &FaultEnv<'_, T>, clock: Clock) -> Result<PathBuf> {
     let days = match clock {
         Clock::Right => 0,
@@ -93,7 +105,7 @@ fn set_clock<T>(env: &FaultEnv<'_, T>, clock: Clock) -> Result<PathBuf> {
     Ok(file)
 }
 
-/// Restarts these nodes with libfaketime, one after the other.
+/// Restarts `nodes` one at a time with libfaketime preloaded and set to `clock`.
 fn restart_with<T>(env: &mut FaultEnv<'_, T>, nodes: &[usize], clock: Clock) -> Result<()> {
     let environment = vec![
         ("LD_PRELOAD", LIBRARY.to_owned()),
@@ -113,12 +125,14 @@ fn restart_with<T>(env: &mut FaultEnv<'_, T>, nodes: &[usize], clock: Clock) -> 
     Ok(())
 }
 
-/// libfaketime creates these files for the children of a process, and leaves them if that is killed. A node has no
-/// children.
-fn remove_shared_memory(process: u32) {
+/// Removes the shared memory files that libfaketime created for the process `pid`.
+///
+/// The files would be left behind when the process is killed. Only child processes need them, and a node has
+/// none.
+fn remove_shared_memory(pid: u32) {
     for name in ["faketime_shm", "sem.faketime_sem"] {
-        // Not every version creates them.
-        let _ = fs::remove_file(format!("/dev/shm/{name}_{process}"));
+        // Not every version of libfaketime creates these files.
+        let _ = fs::remove_file(format!("/dev/shm/{name}_{pid}"));
     }
 }
 
@@ -128,15 +142,17 @@ fn check_dates<T>(env: &mut FaultEnv<'_, T>, node: usize) -> Result<()> {
     Ok(())
 }
 
-/// Writes a message to each shard, and returns the most that its time differs from the host's.
+/// Sends a message to each shard, and returns the largest difference between a message's timestamp and the
+/// host's clock.
 fn error_of_dates<T>(env: &mut FaultEnv<'_, T>, node: usize) -> Result<Duration> {
-    let mut most = Duration::ZERO;
+    let mut max_error = Duration::ZERO;
     for channel in channel_in_each_shard("#time", env.shards) {
         let name = format!("clock{}", env.random.below(usize::MAX));
         let time = env.runtime.block_on(server_time::of_new_message(env.room.irc(node), &channel, &name))?;
-        most = most.max(SystemTime::now().duration_since(time).unwrap_or_else(|ahead| ahead.duration()));
+        max_error =
+            max_error.max(SystemTime::now().duration_since(time).unwrap_or_else(|ahead| ahead.duration()));
     }
-    Ok(most)
+    Ok(max_error)
 }
 
 fn days(time: Duration) -> f64 {

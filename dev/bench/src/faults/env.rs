@@ -1,4 +1,4 @@
-//! A room under load, with the operations that scenarios of all kinds of rooms share.
+//! The environment in which a fault scenario runs: a room under load, and operations shared by all scenarios.
 
 use std::{
     collections::BTreeSet,
@@ -15,26 +15,26 @@ use crate::{
     room::Room,
 };
 
-/// While a majority works, writers on its nodes are acknowledged again within this time.
+/// Timeout for writes to be acknowledged on nodes that can reach a quorum.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(15);
-/// C7: after the end of a fault, every writer is acknowledged again within this time.
+/// Timeout for all clients to have writes acknowledged again after a fault is removed.
 const HEALED_WITHIN: Duration = Duration::from_secs(5);
 
 /// Number of clients that write large messages until a disk is full.
 const FLOODERS: usize = 8;
 
-/// C8: most memory of a node in a room of a few dozen clients.
+/// Maximum memory that a node may use after a scenario, which has only a few dozen clients.
 const MOST_BYTES: u64 = 256 << 20;
 const MORE_DESCRIPTORS: usize = 64;
 
-/// Whether the intended fault happened (C11), and a description.
+/// Whether an injected fault actually took effect, with a description for the report.
 pub(super) enum Proof {
     Seen(String),
-    /// The fault did not happen, so the room was not tested.
+    /// The fault did not take effect, so the scenario is inconclusive. Contains the reason.
     NotSeen(String),
 }
 
-/// Resources that one node uses (C8).
+/// The memory usage and number of open file descriptors of a node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ResourceUsage {
     pub(super) bytes: u64,
@@ -42,7 +42,9 @@ pub(super) struct ResourceUsage {
 }
 
 impl ResourceUsage {
-    /// Fails if a node uses much more than before, wherever the clients are now.
+    /// Fails if memory usage exceeds the limit, or if many more file descriptors are open than `before`.
+    ///
+    /// The margin for descriptors allows for clients that have moved between nodes.
     pub(super) fn check(self, before: Self) -> Result<()> {
         let Self { bytes, descriptors } = self;
         ensure!(bytes < MOST_BYTES, "C8: a node uses {} MiB of memory", bytes >> 20);
@@ -55,70 +57,71 @@ impl ResourceUsage {
     }
 }
 
-/// A room under load. `T` is what its nodes depend on, and what else can fail: the switch between them,
-/// or their store.
+/// The environment of a fault scenario: a running room and the clients that put it under load.
+///
+/// `T` is the infrastructure that the nodes depend on, such as their network switch or their store.
 pub(super) struct FaultEnv<'a, T> {
     pub(super) room: &'a mut Room,
     pub(super) infrastructure: &'a mut T,
     pub(super) random: Random,
-    /// Approximate time for which the fault lasts or is repeated.
+    /// Approximate time for which the fault should last or be repeated.
     pub(super) duration: Duration,
     /// Number of channel shards.
     pub(super) shards: u16,
     pub(super) load: Load,
     pub(super) runtime: &'a Runtime,
-    /// Nodes whose clients have to wait or to reconnect elsewhere.
+    /// Indexes of the nodes affected by the fault. Their clients are expected to stall or reconnect.
     pub(super) affected: BTreeSet<usize>,
-    /// Number of processes that ended by themselves and were restarted.
+    /// Number of times that a node exited on its own and was restarted.
     pub(super) restarted: usize,
 }
 
 impl<T> FaultEnv<'_, T> {
-    /// All nodes but these.
-    pub(super) fn others(&self, than: &[usize]) -> Vec<usize> {
-        (0..self.room.nodes()).filter(|node| !than.contains(node)).collect()
+    /// Returns the indexes of all nodes that are not in `excluded`.
+    pub(super) fn others(&self, excluded: &[usize]) -> Vec<usize> {
+        (0..self.room.nodes()).filter(|node| !excluded.contains(node)).collect()
     }
 
     pub(super) fn random_node(&mut self) -> usize {
         self.random.below(self.room.nodes())
     }
 
-    /// A random time between these, in milliseconds.
-    pub(super) fn random_time(&mut self, from: usize, to: usize) -> Duration {
-        Duration::from_millis((from + self.random.below(to - from)) as u64)
+    /// Returns a random duration in the range of `min_ms..max_ms` milliseconds.
+    pub(super) fn random_time(&mut self, min_ms: usize, max_ms: usize) -> Duration {
+        Duration::from_millis((min_ms + self.random.below(max_ms - min_ms)) as u64)
     }
 
-    /// Waits until the clients on these nodes are acknowledged, whatever happens on the others.
+    /// Waits until every writing client on `nodes` has received new acknowledgements.
     pub(super) fn wait_progress_at(&self, nodes: &[usize]) -> Result<()> {
         let names = nodes.iter().map(|node| self.room.name(*node).to_owned()).collect();
-        // For all nodes, clients that are reconnecting count as well.
+        // If all nodes are selected, also wait for clients that are currently reconnecting.
         let names = Some(names).filter(|_| nodes.len() < self.room.nodes());
         let progress = self.load.wait_progress(names, PROGRESS_WITHIN);
         self.runtime.block_on(progress).context("writers on unaffected nodes")
     }
 
-    /// Starts clients on these nodes that write large messages until the log has no space.
+    /// Spawns clients on `nodes` that send large messages until the log runs out of space.
     pub(super) fn flood(&self, nodes: &[usize]) -> Vec<JoinHandle<Result<String>>> {
         let address = |number: usize| self.room.irc(nodes[number % nodes.len()]);
         (0..FLOODERS).map(|number| self.runtime.spawn(flood(address(number), number))).collect()
     }
 
-    /// Waits until the room has recovered. Nodes that ended are restarted, as a supervisor does.
+    /// Waits until all nodes are serving and caught up, restarting any node that exits.
     pub(super) fn wait_settled(&mut self) -> Result<()> {
         self.restarted += self.room.supervise_until_settled()?;
         Ok(())
     }
 
-    /// Waits until every writer is acknowledged again. Returns how long that took.
+    /// Waits until every writing client receives acknowledgements again, and returns the time that this took.
     pub(super) fn recover(&mut self) -> Result<Duration> {
         let healed = Instant::now();
         let progress = self.load.wait_progress(None, HEALED_WITHIN);
         wait_restarting_nodes(self.room, self.runtime, &mut self.restarted, progress)
-            .context("C7: after the end of the fault")?;
+            .context("C7: writers did not recover after the fault was removed")?;
         Ok(healed.elapsed())
     }
 
-    /// Ends the load, and checks the room against the clients' records.
+    /// Stops the load, and checks that the history on every node matches what the clients recorded.
     pub(super) fn verify(self) -> Result<Verification> {
         let Self { room, load, runtime, affected, mut restarted, .. } = self;
         let affected = affected.iter().map(|node| room.name(*node).to_owned()).collect();
@@ -128,33 +131,35 @@ impl<T> FaultEnv<'_, T> {
         Ok(Verification { summary, restarted })
     }
 
-    /// The most that any node uses.
+    /// Returns the highest memory usage and the highest file descriptor count among all nodes.
     pub(super) fn resource_usage(&self) -> Result<ResourceUsage> {
-        let mut most = ResourceUsage::default();
+        let mut max = ResourceUsage::default();
         for node in 0..self.room.nodes() {
             let id = self.room.process(node)?.id();
-            most.bytes = most.bytes.max(memory(id)?);
-            most.descriptors = most.descriptors.max(descriptors(id)?);
+            max.bytes = max.bytes.max(memory(id)?);
+            max.descriptors = max.descriptors.max(descriptors(id)?);
         }
-        Ok(most)
+        Ok(max)
     }
 }
 
-/// Result of the checks.
+/// Statistics of a scenario that passed the final consistency checks.
 pub(super) struct Verification {
     pub(super) summary: LoadSummary,
     pub(super) restarted: usize,
 }
 
-/// Waits for `what`, and meanwhile restarts nodes that end by themselves. A node that the room
-/// considered dead ends a moment after it learns that.
+/// Runs `future` to completion, restarting any node that exits in the meantime. Adds the number of restarts
+/// to `restarted`.
+///
+/// A node that was declared dead exits shortly after it finds out.
 fn wait_restarting_nodes<T: Send + 'static>(
     room: &mut Room,
     runtime: &Runtime,
     restarted: &mut usize,
-    what: impl Future<Output = Result<T>> + Send + 'static,
+    future: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
-    let task = runtime.spawn(what);
+    let task = runtime.spawn(future);
     while !task.is_finished() {
         *restarted += room.restart_ended()?;
         std::thread::sleep(Duration::from_millis(20));

@@ -1,4 +1,5 @@
-//! Files that explain a scenario that did not pass. They join those of the nodes, in the room's directory.
+//! Saves diagnostic files for a scenario that did not pass. They are written to the room's directory,
+//! alongside the nodes' files.
 
 use std::{
     fs,
@@ -13,13 +14,16 @@ use harness::process::run;
 
 use crate::room::Room;
 
-/// What the nodes of a room depend on.
+/// External infrastructure that a room's nodes depend on, such as a store or a network switch.
 pub(super) trait Infrastructure {
-    /// The directories with the logs and data of its servers.
+    /// Returns the directories that contain the logs and data of the infrastructure's servers.
     fn directories(&self) -> Vec<&Path>;
 }
 
-/// Turns a panic into an error. Test servers fail by panics, and unwinding further would remove their files.
+/// Runs `attempt` and converts a panic into an error.
+///
+/// Test servers report failures by panicking, and further unwinding would delete the files needed for
+/// diagnosis.
 pub(super) fn catch_panic<T>(attempt: impl FnOnce() -> Result<T>) -> Result<T> {
     panic::catch_unwind(AssertUnwindSafe(attempt)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
@@ -27,7 +31,7 @@ pub(super) fn catch_panic<T>(attempt: impl FnOnce() -> Result<T>) -> Result<T> {
     })
 }
 
-/// Saves what ends with the scenario: the clients' transcript, the status of the nodes, and the files of the store.
+/// Saves the client transcript, each node's status and the store's files to the room's directory.
 pub(super) fn save_state(room: &mut Room, infrastructure: &impl Infrastructure, transcript: &Transcript) {
     let directory = room.keep().to_owned();
     warn(fs::write(directory.join("clients.log"), transcript.text()));
@@ -44,18 +48,20 @@ pub(super) fn save_state(room: &mut Room, infrastructure: &impl Infrastructure, 
     }
 }
 
-/// Saves the report with the command of this process. Returns the directory of all evidence.
+/// Writes `report` and the current command line to `report.txt` in the room's directory. Returns that
+/// directory.
 pub(super) fn save_report<'r>(room: &'r mut Room, report: &str) -> &'r Path {
     let directory = room.keep();
     let command: Vec<_> = std::env::args_os().map(|word| word.display().to_string()).collect();
     warn(fs::write(
         directory.join("report.txt"),
-        format!("{report}\n    it ran as: {}\n", command.join(" ")),
+        format!("{report}\n    command line: {}\n", command.join(" ")),
     ));
     directory
 }
 
-/// A file that cannot be saved must hide neither the others nor the outcome of the scenario.
+/// Prints a warning if saving a file failed. The error is not propagated, so that the remaining files and the
+/// scenario's outcome are still reported.
 fn warn<T>(saved: Result<T, impl Into<anyhow::Error>>) {
     if let Err(error) = saved {
         eprintln!("warning: the evidence is incomplete: {:#}", error.into());

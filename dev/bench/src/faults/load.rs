@@ -1,5 +1,7 @@
-//! Clients that talk during a fault. In a channel of each shard, writers repeat each message until
-//! it is acknowledged, and readers keep leaving and resuming elsewhere. New clients read history.
+//! The client workload that runs during a fault.
+//!
+//! The workload uses one channel in each shard. Writers resend each message until it is acknowledged. Readers
+//! repeatedly disconnect and resume on another node. Short-lived clients read the history.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,50 +31,50 @@ use tokio::{
 
 use crate::load::channel_in_each_shard;
 
-/// Readers in each channel.
+/// Number of read-only clients in each channel.
 const READERS: usize = 2;
-/// Longest time until every new writer is acknowledged.
+/// Timeout for every writing client to receive its first acknowledgements.
 const FIRST_PROGRESS_WITHIN: Duration = Duration::from_secs(30);
-/// Longest time, once the room has recovered, until everything is acknowledged and on every node.
+/// Timeout for all messages to be acknowledged and present on every node after the room has recovered.
 const EQUAL_WITHIN: Duration = Duration::from_secs(30);
-/// Timeout of a request for history.
+/// Timeout for a history request.
 const PAGE_WITHIN: Duration = Duration::from_secs(3);
 
-/// Pages of history that were read before and during the fault, with the number of their channel.
+/// The history pages read before and during the fault, each paired with the index of its channel.
 type Pages = Arc<Mutex<Vec<(usize, Vec<SeenMessage>)>>>;
 
 pub(super) struct Load {
     channels: Vec<String>,
     nodes: Vec<Endpoint>,
     groups: Arc<Vec<ClientGroup>>,
-    /// The tasks end when this value is dropped.
+    /// The tasks that reconnect readers and request history. They are aborted on drop.
     background_tasks: JoinSet<()>,
     readers_stay: Arc<AtomicBool>,
     pages: Pages,
-    /// Node of each client when the fault began.
+    /// Maps each client's name to the node that it was connected to before the fault.
     pods_by_client: BTreeMap<String, String>,
     transcript: Transcript,
 }
 
-/// Summary of what the clients experienced.
+/// Statistics about the clients' messages, reconnections and stalls during a scenario.
 pub(super) struct LoadSummary {
     pub(super) acknowledged: usize,
-    /// Messages of which the writer did not know for a while whether they were stored.
+    /// Number of messages whose sender temporarily did not know whether they had been stored.
     pub(super) in_doubt: usize,
-    /// Number of reconnections. Most of them were intended.
+    /// Number of reconnections, most of which the workload triggers on purpose.
     pub(super) resumed: usize,
-    /// The longest time between two acknowledgements of a writer on an unaffected node.
+    /// The longest gap between two acknowledgements of a client on a node that the fault did not affect.
     pub(super) elsewhere: Option<Pause>,
-    /// The longest time between two acknowledgements of a writer on an affected node.
+    /// The longest gap between two acknowledgements of a client on a node that the fault affected.
     pub(super) affected: Option<Pause>,
 }
 
 impl Load {
-    /// Connects the clients. Returns when every writer was acknowledged.
+    /// Connects the clients, and waits until every writer has received an acknowledgement.
     pub(super) async fn begin(
         nodes: &[(String, SocketAddr)],
         shards: u16,
-        every: Duration,
+        send_interval: Duration,
         random: &mut Random,
         transcript: Transcript,
     ) -> Result<Self> {
@@ -92,7 +94,7 @@ impl Load {
                 &endpoints,
                 ClientBehavior { send_interval: None, resumes: true },
             );
-            let writer = ClientBehavior { send_interval: Some(every), resumes: true };
+            let writer = ClientBehavior { send_interval: Some(send_interval), resumes: true };
             group.join(&format!("writer{n}-"), nodes.len(), &endpoints, writer);
             groups.push(group);
         }
@@ -102,7 +104,7 @@ impl Load {
         }
         let pods_by_client = groups.iter().flat_map(ClientGroup::pods_by_client).collect();
         let groups = Arc::new(groups);
-        // On a busy host, no later request may be answered in time.
+        // Read one page before the fault, because on a busy host all later requests may time out.
         let first = history::end(nodes[0].address, &channels[0], "historian").await;
         let pages = Pages::new(Mutex::new(vec![(0, first.context("history before the fault")?)]));
         let mut background_tasks = JoinSet::new();
@@ -130,26 +132,27 @@ impl Load {
         })
     }
 
-    /// From now on readers do not leave and resume on purpose.
+    /// Stops the deliberate disconnecting and resuming of the reading clients.
     pub(super) fn keep_readers_connected(&self) {
         self.readers_stay.store(true, Ordering::Relaxed);
     }
 
-    /// Waits until every writer, or every writer on these nodes, got further acknowledgements.
+    /// Waits until every writing client has received new acknowledgements. If `nodes` is set, only clients on
+    /// those nodes are considered.
     pub(super) fn wait_progress(
         &self,
-        at: Option<BTreeSet<String>>,
-        within: Duration,
+        nodes: Option<BTreeSet<String>>,
+        time_limit: Duration,
     ) -> impl Future<Output = Result<()>> + Send + 'static {
         let groups = Arc::clone(&self.groups);
         async move {
             let mut all = JoinSet::new();
             for n in 0..groups.len() {
-                let (groups, at) = (Arc::clone(&groups), at.clone());
+                let (groups, nodes) = (Arc::clone(&groups), nodes.clone());
                 all.spawn(async move {
-                    match &at {
-                        None => groups[n].wait_progress(within).await,
-                        Some(nodes) => groups[n].wait_progress_at(nodes, within).await,
+                    match &nodes {
+                        None => groups[n].wait_progress(time_limit).await,
+                        Some(nodes) => groups[n].wait_progress_at(nodes, time_limit).await,
                     }
                 });
             }
@@ -160,31 +163,33 @@ impl Load {
         }
     }
 
-    /// Waits until everything is acknowledged, and compares what every client saw with what every
-    /// node has.
+    /// Waits until all messages are acknowledged, then checks that all clients and nodes have the same
+    /// history.
+    ///
+    /// `affected` holds the names of the nodes that the fault affected.
     pub(super) async fn verify(self, affected: BTreeSet<String>) -> Result<LoadSummary> {
         let Self { channels, nodes, groups, mut background_tasks, pages, pods_by_client, transcript, .. } =
             self;
         background_tasks.shutdown().await;
         let mut groups = Arc::into_inner(groups).context("a background task still uses the clients")?;
         let pages = std::mem::take(&mut *pages.lock().unwrap_or_else(PoisonError::into_inner));
-        let waits = |of_struck: bool| {
+        let longest_pause = |is_affected: bool| {
             let pauses = groups.iter().flat_map(|group| group.pauses(&[]));
-            let there = pauses.filter(|pause| {
-                pods_by_client.get(&pause.client).is_some_and(|node| affected.contains(node)) == of_struck
+            let matching = pauses.filter(|pause| {
+                pods_by_client.get(&pause.client).is_some_and(|node| affected.contains(node)) == is_affected
             });
-            there.max_by_key(|pause| pause.longest)
+            matching.max_by_key(|pause| pause.longest)
         };
-        let (elsewhere, affected) = (waits(false), waits(true));
+        let (elsewhere, affected) = (longest_pause(false), longest_pause(true));
         for (n, (group, channel)) in groups.iter_mut().zip(&channels).enumerate() {
             let history = group.verify(EQUAL_WITHIN).await.with_context(|| format!("in {channel}"))?;
             for (number, node) in nodes.iter().enumerate() {
                 let name = format!("auditor{n}-{number}");
-                let there = history::whole(node.address, channel, &name).await?;
+                let node_history = history::whole(node.address, channel, &name).await?;
                 let name = node.pod.as_deref().unwrap_or_default();
-                if there != history {
-                    transcript.note_history(&format!("history of {channel} on {name}"), &there);
-                    bail!("C2: {name} has another history of {channel} than the other nodes");
+                if node_history != history {
+                    transcript.note_history(&format!("history of {channel} on {name}"), &node_history);
+                    bail!("C2: the history of {channel} on {name} differs from that on the other nodes");
                 }
             }
             for (_, page) in pages.iter().filter(|(of, _)| *of == n) {
@@ -210,7 +215,7 @@ fn fork_random(random: &mut Random) -> Random {
     Random::new(random.below(usize::MAX) as u64)
 }
 
-/// Makes one random reader after the other reconnect.
+/// Repeatedly makes a random reader reconnect, until `readers_stay` is set.
 async fn leave_and_resume(groups: Arc<Vec<ClientGroup>>, readers_stay: Arc<AtomicBool>, mut random: Random) {
     loop {
         sleep(Duration::from_millis(100 + random.below(400) as u64)).await;
@@ -222,14 +227,14 @@ async fn leave_and_resume(groups: Arc<Vec<ClientGroup>>, readers_stay: Arc<Atomi
     }
 }
 
-/// Reads the end of history again and again, each time of a random channel on a random node.
+/// Repeatedly reads the latest history page of a random channel from a random node, and adds it to `pages`.
 async fn read_history(channels: Vec<String>, nodes: Vec<Endpoint>, mut random: Random, pages: Pages) {
     for attempt in 0_u64.. {
         sleep(Duration::from_millis(200)).await;
         let (channel, node) = (random.below(channels.len()), random.below(nodes.len()));
         let name = format!("history{attempt}");
         let page = history::end(nodes[node].address, &channels[channel], &name);
-        // A node that is down or cut off does not have to answer.
+        // Ignore failures, because the node may be down or partitioned.
         if let Ok(Ok(page)) = timeout(PAGE_WITHIN, page).await {
             pages.lock().unwrap_or_else(PoisonError::into_inner).push((channel, page));
         }

@@ -1,8 +1,10 @@
-//! Fault injection into rooms of real processes, while clients talk and record everything.
-//! Afterwards every acknowledged message must be on every node, once and in order.
+//! Fault injection tests for rooms of real processes.
 //!
-//! [`stateful`] rooms have faults of hosts, networks and disks. For stateless rooms, [`store`] injects
-//! the faults of their store. A scenario that does not pass leaves its [`evidence`].
+//! Clients send messages during each fault and record what they receive. Afterwards, every node must have
+//! every acknowledged message exactly once and in order.
+//!
+//! [`stateful`] injects process, network and disk faults into stateful rooms. [`store`] injects faults into
+//! the store of a stateless room. [`evidence`] saves diagnostic files if a scenario does not pass.
 
 mod clocks;
 mod env;
@@ -32,34 +34,35 @@ use self::{
 };
 use crate::room::Room;
 
-/// Times for which a process is frozen: a moment, longer than an election takes, and longer than it
-/// takes to consider a node dead.
+/// The durations for which a process is frozen: a short pause, longer than an election, and long enough for a
+/// node to be declared dead.
 const STOPS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(2), Duration::from_secs(10)];
 
-/// Options of every kind of room.
+/// Command-line options shared by the fault tests of stateful and stateless rooms.
 #[derive(Args)]
 struct RunOptions {
-    /// The `chat-node` program.
-    #[arg(long, default_value_os_t = crate::chat_node())]
+    /// Path of the `chat-node` binary.
+    #[arg(long, default_value_os_t = crate::default_chat_node_path())]
     chat_node: PathBuf,
-    /// Seconds for which a fault lasts or is repeated.
+    /// How long each fault lasts or is repeated, in seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Seed for the choice of nodes and times, as an earlier run printed it. Random if left out.
+    /// Seed for the random choice of nodes and timings. Pass the seed printed by an earlier run to repeat it.
+    /// Random by default.
     #[arg(long)]
     seed: Option<u64>,
-    /// Channel shards. Clients talk in one channel of each.
+    /// Number of channel shards. The clients use one channel in each shard.
     #[arg(long, default_value_t = 4)]
     shards: u16,
-    /// Milliseconds between two messages of a writer.
+    /// Interval between the messages of each writing client, in milliseconds.
     #[arg(long, default_value_t = 100)]
     every: u64,
-    /// Make segments so small that each node writes and compacts them all the time.
+    /// Use very small history segments, so that the nodes write and compact segments continuously.
     #[arg(long)]
     compacting: bool,
 }
 
-/// Runs scenarios one after the other, and collects the results.
+/// Runs fault scenarios sequentially and collects their results.
 struct Runner<'a> {
     options: &'a RunOptions,
     seed: u64,
@@ -70,7 +73,8 @@ struct Runner<'a> {
 impl<'a> Runner<'a> {
     fn new(options: &'a RunOptions) -> Result<Self> {
         let runtime = Runtime::new()?;
-        // This process may be the first of its PID namespace, which gets only signals that it handles.
+        // Handle Ctrl+C explicitly. This process may be PID 1 of its namespace, which ignores signals that
+        // have no handler.
         runtime.spawn(async {
             if tokio::signal::ctrl_c().await.is_ok() {
                 std::process::exit(130);
@@ -80,17 +84,20 @@ impl<'a> Runner<'a> {
         Ok(Self { options, seed, runtime, rows: Vec::new() })
     }
 
-    /// Runs a scenario in a room of its own, whose directory remains unless the scenario passes. `what` describes the
-    /// fault in the table. `options` repeat the scenario, together with its name and the options of this type.
+    /// Runs one fault scenario in `room`, prints the outcome and records it.
+    ///
+    /// `description` labels the scenario in the results table. If the scenario does not pass, the room's
+    /// directory is kept and a command to repeat the scenario is printed. `repeat_args` holds the arguments
+    /// of that command that describe the room.
     fn run_scenario(
         &mut self,
-        (name, what): (&str, &'static str),
-        options: &str,
+        (name, description): (&str, &'static str),
+        repeat_args: &str,
         mut room: Room,
         inject_fault: impl FnOnce(&Self, &mut Room, &mut Row) -> Result<Proof>,
     ) {
         let began = Instant::now();
-        let mut row = Row::new(what);
+        let mut row = Row::new(description);
         room.has_small_segments = self.options.compacting;
         row.outcome = match catch_panic(|| inject_fault(self, &mut room, &mut row)) {
             Ok(Proof::Seen(seen)) => {
@@ -101,12 +108,14 @@ impl<'a> Runner<'a> {
             Err(error) => Outcome::Broken(format!("{error:#}")),
         };
         let mut report = format!("{name} ({} s): {}", began.elapsed().as_secs(), row.outcome);
-        row.waits().iter().for_each(|wait| report += &format!("\n    {wait}"));
+        for wait in row.waits() {
+            report += &format!("\n    {wait}");
+        }
         if !matches!(row.outcome, Outcome::Passed) {
             let (seconds, seed) = (self.options.seconds, self.seed);
             let compacting = if self.options.compacting { " --compacting" } else { "" };
             report += &format!(
-                "\n    to repeat it: cargo xtask faults {options}{compacting} --only {name} --seconds {seconds} --seed {seed}"
+                "\n    to repeat it: cargo xtask faults {repeat_args}{compacting} --only {name} --seconds {seconds} --seed {seed}"
             );
             let directory = evidence::save_report(&mut room, &report);
             report += &format!("\n    the evidence is in {}", directory.display());
@@ -115,7 +124,8 @@ impl<'a> Runner<'a> {
         self.rows.push(row);
     }
 
-    /// Starts a room and tests it under load. Saves the state of everything unless the room passes.
+    /// Starts the room and injects a fault while clients send messages. Saves diagnostic files if the
+    /// scenario does not pass.
     fn under_load<T: Infrastructure>(
         &self,
         room: &mut Room,
@@ -135,7 +145,8 @@ impl<'a> Runner<'a> {
         proof
     }
 
-    /// Puts a running room under load, injects the fault, and checks the room's guarantees.
+    /// Puts a running room under load, injects the fault, and checks that the room recovers without losing
+    /// messages.
     fn inject_and_check<T>(
         &self,
         room: &mut Room,
@@ -170,12 +181,13 @@ impl<'a> Runner<'a> {
         let after = env.resource_usage()?;
         after.check(before)?;
         row.resource_usage = Some(after);
-        let judged = env.verify()?;
-        row.restarted = judged.restarted;
-        row.summary = Some(judged.summary);
+        let verification = env.verify()?;
+        row.restarted = verification.restarted;
+        row.summary = Some(verification.summary);
         if self.options.compacting && room.segment_bytes(0)? == 0 {
             return Ok(Proof::NotSeen(
-                "no segment was written: use a node with assertions, and more --seconds".to_owned(),
+                "no segment was written: build chat-node with debug assertions, and increase --seconds"
+                    .to_owned(),
             ));
         }
         Ok(proof)

@@ -1,4 +1,4 @@
-//! Reports: a line after each scenario, and a table at the end.
+//! Formats the results of fault scenarios: a summary after each scenario, and a final table.
 
 use std::{
     fmt::{self, Display, Write},
@@ -9,13 +9,13 @@ use clients::group::Pause;
 
 use super::{env::ResourceUsage, load::LoadSummary};
 
-/// Reasons for a wait that are shown. The others are mostly failed attempts.
+/// Maximum number of causes listed for a client's stall. Later causes are mostly failed retries.
 const REASONS: usize = 3;
 
 #[derive(Debug)]
 pub(super) enum Outcome {
     Passed,
-    /// The fault did not happen, so nothing was proved.
+    /// The fault did not take effect, so the scenario proved nothing. Contains the reason.
     Inconclusive(String),
     Broken(String),
 }
@@ -33,9 +33,9 @@ impl Display for Outcome {
 pub(super) struct Row {
     what: &'static str,
     pub(super) outcome: Outcome,
-    /// Evidence that the fault happened.
+    /// A description of the observed effect, which shows that the fault was really injected.
     pub(super) proof: String,
-    /// Time from the end of the fault until every writer was acknowledged again.
+    /// Time from the removal of the fault until every writing client received acknowledgements again.
     pub(super) recovered_after: Option<Duration>,
     pub(super) restarted: usize,
     pub(super) resource_usage: Option<ResourceUsage>,
@@ -44,7 +44,7 @@ pub(super) struct Row {
 
 impl Row {
     pub(super) fn new(what: &'static str) -> Self {
-        let outcome = Outcome::Inconclusive("the scenario did not begin".to_owned());
+        let outcome = Outcome::Inconclusive("the scenario did not start".to_owned());
         Self {
             what,
             outcome,
@@ -57,7 +57,7 @@ impl Row {
     }
 }
 
-/// A Markdown table of the scenarios.
+/// Renders the scenario results as a Markdown table.
 pub(super) fn render(rows: &[Row]) -> String {
     let mut out = String::from(
         "| fault | evidence | acknowledged | in doubt | longest wait on other nodes | on affected nodes | recovered after | \
@@ -71,13 +71,16 @@ pub(super) fn render(rows: &[Row]) -> String {
 }
 
 impl Row {
-    /// The clients that waited longest, and what went wrong for them meanwhile.
+    /// Describes the longest client stalls and their causes, with one line each for unaffected and affected
+    /// nodes.
     pub(super) fn waits(&self) -> Vec<String> {
         let Some(LoadSummary { elsewhere, affected, .. }) = &self.summary else { return Vec::new() };
         let describe = |pause: &Pause| {
             let Pause { client, longest, causes, .. } = pause;
             let mut text = format!("{client} waited {:.1} s", longest.as_secs_f64());
-            causes.iter().take(REASONS).for_each(|reason| text += &format!("; {reason}"));
+            for cause in causes.iter().take(REASONS) {
+                text += &format!("; {cause}");
+            }
             text
         };
         [elsewhere, affected].into_iter().flatten().map(describe).collect()
@@ -86,7 +89,7 @@ impl Row {
     fn happened(&self) -> String {
         match self.outcome {
             Outcome::Passed if self.restarted > 0 => {
-                format!("{}; {} ended by itself", self.proof, self.restarted)
+                format!("{}; unplanned node exits: {}", self.proof, self.restarted)
             }
             Outcome::Passed => self.proof.clone(),
             Outcome::Inconclusive(_) => "**inconclusive**".to_owned(),

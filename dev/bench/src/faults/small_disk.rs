@@ -1,4 +1,4 @@
-//! Small file systems, and files that fill them.
+//! Small file systems for disk-full scenarios, and filler files that use up their space.
 
 use std::{
     fs::{self, File},
@@ -11,25 +11,26 @@ use anyhow::{Result, ensure};
 use fixtures::copy_folder;
 use harness::process::run;
 
-/// A file system in memory. It is unmounted when this value is dropped.
+/// A size-limited tmpfs mount that is unmounted on drop.
 pub(super) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Mounts the file system on an existing directory.
-    pub(super) fn mount(place: PathBuf, mib: u32) -> Result<Self> {
+    /// Mounts a tmpfs of `size_mib` MiB on the existing directory `path`.
+    pub(super) fn mount(path: PathBuf, size_mib: u32) -> Result<Self> {
         ensure!(
             std::process::id() == 1,
-            "this scenario mounts a file system and needs mounts of its own: run it as `cargo xtask faults`"
+            "this scenario mounts a file system and needs its own mount namespace: run it as `cargo xtask faults`"
         );
-        let size = format!("size={mib}m");
-        run(Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&place), "")?;
-        Ok(Self(place))
+        let size = format!("size={size_mib}m");
+        run(Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&path), "")?;
+        Ok(Self(path))
     }
 
-    /// Moves an existing directory onto a new file system. Nothing may use the directory meanwhile.
-    pub(super) fn below(directory: &Path, mib: u32) -> Result<Self> {
+    /// Moves the contents of `directory` to a new tmpfs that is mounted at the same path. The directory must
+    /// not be in use.
+    pub(super) fn below(directory: &Path, size_mib: u32) -> Result<Self> {
         let copy = tempfile::tempdir()?;
-        let disk = Self::mount(copy.path().to_owned(), mib)?;
+        let disk = Self::mount(copy.path().to_owned(), size_mib)?;
         copy_folder(&directory.join("."), copy.path());
         run(Command::new("mount").arg("--bind").arg(copy.path()).arg(directory), "")?;
         drop(disk);
@@ -39,13 +40,13 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // A process may still use it. At the latest it goes with this process, which has mounts of its
-        // own.
+        // Unmount lazily, because a process may still be using the file system. If this fails, the mount
+        // disappears with this process's mount namespace.
         let _ = run(Command::new("umount").arg("--lazy").arg(&self.0), "");
     }
 }
 
-/// A file that takes all space of a file system, until this value is dropped.
+/// A file that uses up all free space of a file system. It is deleted on drop.
 pub(super) struct Filler(PathBuf);
 
 impl Filler {
@@ -59,7 +60,7 @@ impl Filler {
 
 impl Drop for Filler {
     fn drop(&mut self) {
-        // The whole file system may be gone.
+        // Ignore errors, because the file system may already be unmounted.
         let _ = fs::remove_file(&self.0);
     }
 }

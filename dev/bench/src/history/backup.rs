@@ -1,4 +1,4 @@
-//! Backup and restore of the room, while somebody chats.
+//! Measures backup and restore while a client sends messages.
 
 use std::{
     fs,
@@ -16,10 +16,11 @@ use crate::{room::Room, store::StoreKind};
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(10);
 
-/// Backs the first node up, and restores that to a new disk or into a new store.
+/// Backs up the first node, restores the backup to a new data directory or store, and prints the
+/// measurements.
 pub(super) fn print(room: &Room, chat_node: &Path, store: Option<StoreKind>) -> Result<()> {
     let (directory, server) = (tempfile::tempdir()?, store.map(StoreKind::start_for_much_data));
-    let [folder, data, config, url] =
+    let [backup_dir, data, config, url] =
         ["backups", "data", "node.yaml", "url"].map(|name| directory.path().join(name));
     let mut text = fs::read_to_string(harness::node::config_file(&room.data_dir(0)))?;
     if let Some(server) = &server {
@@ -28,36 +29,37 @@ pub(super) fn print(room: &Room, chat_node: &Path, store: Option<StoreKind>) -> 
     }
     fs::write(&config, text)?;
     let [mut backup, mut restore] = [(); 2].map(|()| Command::new(chat_node));
-    backup.args(["backup", &room.admin(0).to_string(), "--to"]).arg(&folder);
-    restore.args(["restore", "--from"]).arg(&folder);
+    backup.args(["backup", &room.admin(0).to_string(), "--to"]).arg(&backup_dir);
+    restore.args(["restore", "--from"]).arg(&backup_dir);
     restore.args(["--name=new", "--advertise=new:1"].into_iter().filter(|_| store.is_none()));
     restore.arg("--config").arg(config).arg("--data").arg(data);
 
     let mut writer = Writer::connect(room.irc(0), 0, 0, false)?;
     writer.wait_until_ready()?;
     println!(
-        "| command | seconds | its peak, MiB | node's peak, MiB | slowest message, ms | file, MiB |\n|---|---|---|---|---|---|"
+        "| command | seconds | command's peak, MiB | node's peak, MiB | slowest message, ms | file, MiB |\n|---|---|---|---|---|---|"
     );
     for (name, command) in [("backup", &mut backup), ("restore", &mut restore)] {
         let cells = measure(command, room.process(0)?.id(), &mut writer)?;
-        let file = fs::read_dir(&folder)?.next().context("no backup was stored")??;
+        let file = fs::read_dir(&backup_dir)?.next().context("no backup was stored")??;
         println!("| {name} | {cells} | {} |", file.metadata()?.len() >> 20);
     }
     Ok(())
 }
 
-/// Runs a command while the writer sends messages. Returns the cells of its row.
-fn measure(command: &mut Command, node: u32, writer: &mut Writer) -> Result<String> {
+/// Runs `command` while `writer` sends messages. Returns the duration, peak memory usage and highest message
+/// latency as table cells.
+fn measure(command: &mut Command, node_pid: u32, writer: &mut Writer) -> Result<String> {
     let began = Instant::now();
     let mut process = Process::start_with_log(command, Stdio::inherit())?;
-    let (mut own, mut slowest) = (0, Duration::ZERO);
+    let (mut command_peak, mut slowest) = (0, Duration::ZERO);
     let status = loop {
         if let Some(status) = process.exit_status() {
             break status;
         }
-        ensure!(began.elapsed() < ENDS_WITHIN, "{command:?} did not end within {ENDS_WITHIN:?}");
-        // It may just have ended.
-        own = peak_memory(process.id()).unwrap_or(own);
+        ensure!(began.elapsed() < ENDS_WITHIN, "{command:?} did not finish within {ENDS_WITHIN:?}");
+        // The process may have just exited.
+        command_peak = peak_memory(process.id()).unwrap_or(command_peak);
         let sent = Instant::now();
         writer.send(1)?;
         writer.wait_for_own(1)?;
@@ -66,5 +68,10 @@ fn measure(command: &mut Command, node: u32, writer: &mut Writer) -> Result<Stri
     };
     ensure!(status.success(), "{command:?} failed with {status}");
     let seconds = began.elapsed().as_secs_f64();
-    Ok(format!("{seconds:.1} | {} | {} | {}", own >> 20, peak_memory(node)? >> 20, slowest.as_millis()))
+    Ok(format!(
+        "{seconds:.1} | {} | {} | {}",
+        command_peak >> 20,
+        peak_memory(node_pid)? >> 20,
+        slowest.as_millis()
+    ))
 }

@@ -1,4 +1,5 @@
-//! New members get the history of the room: two that are then lost, so that the first continues alone, or a part each.
+//! Measures membership changes in a room with a long history: adding members, unsafe recovery, and splitting
+//! the history across nodes.
 
 use std::{
     path::{Path, PathBuf},
@@ -24,7 +25,7 @@ pub(super) fn print(room: &mut Room, chat_node: &Path) -> Result<()> {
     let began = Instant::now();
     (0..3).try_for_each(|n| room.start_node(n))?;
     while !room.is_settled() {
-        ensure!((0..3).all(|n| room.exit_status(n).is_none()), "a node has ended: {}", room.describe());
+        ensure!((0..3).all(|n| room.exit_status(n).is_none()), "a node has exited: {}", room.describe());
         ensure!(began.elapsed() < ENDS_WITHIN, "the members have not joined: {}", room.describe());
         sleep(Duration::from_millis(100));
     }
@@ -33,13 +34,13 @@ pub(super) fn print(room: &mut Room, chat_node: &Path) -> Result<()> {
     (1..3).try_for_each(|n| check_history(room, n, bytes))?;
 
     (1..3).for_each(|n| room.kill(n));
-    wait_until("the node knows what is lost", || room.status(0)?.cluster?.loss)?;
+    wait_until("the node reports the loss of its peers", || room.status(0)?.cluster?.loss)?;
     let rescue = |arguments: &str| process::run(Command::new(chat_node).args(arguments.split(' ')), "");
     let report = rescue(&format!("rescue {}", room.admin(0)))?;
     let command = report.lines().find_map(|line| line.strip_prefix("  chat-node "));
     let began = Instant::now();
-    rescue(command.with_context(|| format!("the report ends with no command: {report}"))?)?;
-    wait_until("the node has ended", || room.exit_status(0))?;
+    rescue(command.with_context(|| format!("the report does not contain a command: {report}"))?)?;
+    wait_until("the node has exited", || room.exit_status(0))?;
     room.start_node(0)?;
     wait_until("the node serves alone", || {
         room.status(0).filter(|status| status.state == NodeState::Serving)
@@ -48,12 +49,14 @@ pub(super) fn print(room: &mut Room, chat_node: &Path) -> Result<()> {
     check_history(room, 0, bytes)
 }
 
-/// Adds nodes until each has one shard. Returns the directory with the data of all.
+/// Adds nodes and splits the history, so that each node stores one shard. Returns the parent of all nodes'
+/// data directories.
 pub(super) fn split(room: &mut Room) -> Result<PathBuf> {
     let (bytes, began) = (room.segment_bytes(0)?, Instant::now());
     room.kill(0);
     room.add_nodes(usize::from(SHARDS) - 1);
-    (room.tolerate, room.splits_history) = (Some(0), true);
+    room.tolerate = Some(0);
+    room.splits_history = true;
     (0..room.nodes()).try_for_each(|n| room.start_node(n))?;
     while !(room.is_settled() && room.segment_bytes(0)? < bytes / 5 * 2) {
         ensure!(began.elapsed() < ENDS_WITHIN, "the history was not split: {}", room.describe());
@@ -63,9 +66,14 @@ pub(super) fn split(room: &mut Room) -> Result<PathBuf> {
     Ok(room.data_dir(0).parent().context("the nodes have a common directory")?.to_owned())
 }
 
-/// Compactions change the size a little.
-fn check_history(room: &Room, n: usize, bytes: u64) -> Result<()> {
-    let found = room.segment_bytes(n)?;
-    ensure!(found >= bytes / 10 * 9, "{} has {found} bytes of segments instead of {bytes}", room.name(n));
+/// Checks that the node stores at least 90 % of `expected_bytes` of history. The margin allows for
+/// compaction.
+fn check_history(room: &Room, index: usize, expected_bytes: u64) -> Result<()> {
+    let found = room.segment_bytes(index)?;
+    ensure!(
+        found >= expected_bytes / 10 * 9,
+        "{} has {found} bytes of segments instead of {expected_bytes}",
+        room.name(index)
+    );
     Ok(())
 }

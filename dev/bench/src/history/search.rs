@@ -1,4 +1,5 @@
-//! Searches of somebody who may read the whole room, and what they do to the messages of others.
+//! Measures the latency of searches across all channels, and their effect on another client's message
+//! latency.
 
 use std::{
     io::Write,
@@ -24,11 +25,11 @@ use crate::{
     room::Room,
 };
 
-/// Searches of each kind, each for other words.
+/// Number of searches of each kind. Each search uses different words.
 const ROUNDS: u64 = 10;
 const GOAL: Duration = Duration::from_millis(300);
 
-/// The name of a kind of search, and its attributes in a round.
+/// A kind of search: its label, and a function that builds the `SEARCH` arguments for a given round.
 type Kind = (&'static str, fn(u64) -> String);
 
 const KINDS: [Kind; 6] = [
@@ -46,7 +47,8 @@ fn words(round: u64, count: u64) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// Writes the oldest messages of the room.
+/// Sends messages with unique words for later searches to find. Call this first, so that they are the room's
+/// oldest messages.
 pub(super) fn hide_needles(room: &Room) -> Result<()> {
     let mut writer = irc::join(room.irc(0), "first", "#room0", Echo::On)?;
     for round in 0..ROUNDS {
@@ -56,11 +58,14 @@ pub(super) fn hide_needles(room: &Room) -> Result<()> {
     Ok(())
 }
 
-/// `data` is the directory of the nodes or the store. They start anew, so the first search finds nothing in a cache.
-pub(super) fn print(room: &mut Room, data: &Path, check: bool) -> Result<()> {
+/// Runs each kind of search and prints the latencies. If `check` is set, fails if a search is too slow.
+///
+/// The nodes are restarted and the files in `data_dir` are evicted from the page cache, so that the first
+/// search runs with cold caches.
+pub(super) fn print(room: &mut Room, data_dir: &Path, check: bool) -> Result<()> {
     room.chat.limits.channels_per_user = u16::try_from(CHANNELS + 1)?;
     (0..room.nodes()).for_each(|n| room.kill(n));
-    forget_cached_files(data)?;
+    forget_cached_files(data_dir)?;
     room.start_nodes()?;
     let mut reader = irc::join(room.irc(0), &format!("searcher{}", room.nodes()), "#searcher", Echo::Off)?;
     for channel in 0..CHANNELS {
@@ -68,7 +73,7 @@ pub(super) fn print(room: &mut Room, data: &Path, check: bool) -> Result<()> {
         reader.wait_for_line(" 366 ", ANSWERED_WITHIN)?;
     }
     println!(
-        "| search | results, median | p50, ms | slowest, ms | another's message meanwhile, p99, ms |\n|---|---|---|---|---|"
+        "| search | results, median | p50, ms | slowest, ms | concurrent message, p99, ms |\n|---|---|---|---|---|"
     );
     let (idle, ()) = beside_messages(room.irc(0), &format!("talker{}", room.nodes()), || {
         thread::sleep(Duration::from_secs(2));
@@ -84,14 +89,14 @@ pub(super) fn print(room: &mut Room, data: &Path, check: bool) -> Result<()> {
         let (mut times, mut counts): (Vec<_>, Vec<_>) = rounds.into_iter().unzip();
         times.sort_unstable();
         counts.sort_unstable();
-        ensure!(nth > 0 || counts.iter().all(|count| *count == 1), "a search has not found its message");
+        ensure!(nth > 0 || counts.iter().all(|count| *count == 1), "a search did not find its message");
         let (middle, slowest) = (times.len() / 2, times[times.len() - 1]);
         let [median, most, other] = [times[middle], slowest, other].map(milliseconds);
         println!("| {name} | {} | {median:.0} | {most:.0} | {other:.1} |", counts[middle]);
         longest = longest.max(slowest);
     }
     println!("\nThe node's peak in these searches: {} MiB\n", peak_memory(room.process(0)?.id())? >> 20);
-    ensure!(!check || longest <= GOAL, "a search misses the goal of --check");
+    ensure!(!check || longest <= GOAL, "a search exceeds the time limit of --check");
     Ok(())
 }
 
@@ -99,19 +104,20 @@ fn milliseconds(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
 }
 
-/// The time until the whole answer has arrived, and its number of messages.
+/// Runs one search, and returns its latency and the number of messages found.
 fn search(reader: &mut Connection, attributes: &str) -> Result<(Duration, usize)> {
     let (began, mut count) = (Instant::now(), 0);
     write!(reader.unsent, "SEARCH {attributes}\r\nPING end\r\n")?;
     reader.wait_for("the results", ANSWERED_WITHIN, |line| {
-        ensure!(!line.contains("FAIL "), "the node refused a search: {line}");
+        ensure!(!line.contains("FAIL "), "the node rejected a search: {line}");
         count += usize::from(line.contains(" PRIVMSG "));
         Ok(line.contains(" PONG "))
     })?;
     Ok((began.elapsed(), count))
 }
 
-/// Somebody writes one message after the other meanwhile. Returns the 99th percentile of their acknowledgements too.
+/// Runs `work` while another client sends messages. Returns that client's p99 acknowledgement latency and the
+/// result of `work`.
 fn beside_messages<T>(
     server: SocketAddr,
     nick: &str,

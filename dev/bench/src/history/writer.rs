@@ -1,4 +1,4 @@
-//! The room's accounts, and a client that writes as one of them.
+//! Creates the benchmark's accounts, and clients that sign in to them and send messages.
 
 use std::{fs, io::Write, net::SocketAddr, ops::Range, path::Path};
 
@@ -11,29 +11,30 @@ pub(super) const CHANNELS: usize = 500;
 pub(super) const CHANNELS_PER_ACCOUNT: usize = 10;
 
 const WORDS_PER_MESSAGE: usize = 18;
-/// Different words, which decides how well the messages can be compressed.
+/// Number of distinct words in the generated messages. This determines how well the messages compress.
 const VOCABULARY: u64 = 5_000;
 
 const PASSWORD: &str = "benchmark";
-/// Its hash with a single iteration. With the usual number, signing in would take longer than writing.
+/// The SCRAM hash of [`PASSWORD`], with a single iteration. With the usual iteration count, signing in would
+/// take longer than sending the messages.
 const HASH: &str = "SCRAM-SHA-256$1:YmVuY2htYXJrLXNhbHQtMQ==$ZkIxGirVI9YsM8l7aNJ+vhBn+VndXtJswmP6nPS/qb0=:9GRIzBcJe/6vGsZSAXe5d1EAf3UwWmNXTfhgiVekd6I=";
 
-/// A word of the vocabulary.
+/// Returns the generated six-character word for `number`, modulo the vocabulary size.
 pub(super) fn word(number: u64) -> [u8; 6] {
     let word = (number % VOCABULARY).wrapping_mul(0x9e37_79b1);
     std::array::from_fn(|digit| b"0123456789abcdef"[(word >> (4 * digit) & 15) as usize])
 }
 
-/// Writes the files of managed accounts.
+/// Creates `directory` and writes a password hash file into it for each account.
 pub(super) fn create_accounts(directory: &Path) -> Result<()> {
     fs::create_dir(directory)?;
     Ok((0..ACCOUNTS).try_for_each(|account| fs::write(directory.join(format!("person{account}")), HASH))?)
 }
 
-/// It writes to its channels in turn.
+/// A signed-in client that sends generated messages to its channels in round-robin order.
 pub(super) struct Writer {
     connection: Connection,
-    /// The beginning of the acknowledgements of its messages.
+    /// The IRC source prefix (`:nick!`) that identifies echoes of this client's own messages.
     prefix: String,
     channels: Range<usize>,
     sent: usize,
@@ -41,14 +42,16 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// [`Self::wait_until_ready`] must follow. `seed` chooses its words.
+    /// Connects and starts signing in to `account`. Call [`Self::wait_until_ready`] before sending messages.
+    ///
+    /// `seed` determines the words of the generated messages.
     pub(super) fn connect(server: SocketAddr, account: usize, seed: u64, is_always_on: bool) -> Result<Self> {
         let (mut connection, nick) = (Connection::open(server)?, format!("person{account}"));
         let first = account * CHANNELS_PER_ACCOUNT % CHANNELS;
         let channels = first..first + CHANNELS_PER_ACCOUNT;
         let names: Vec<_> = channels.clone().map(|channel| format!("#room{channel}")).collect();
         let always_on = if is_always_on { "PRIVMSG NickServ :SET ALWAYS-ON ON\r\n" } else { "" };
-        // A client that asks for history itself is not sent what it has missed.
+        // Request `draft/chathistory`, so that the server does not replay missed messages automatically.
         connection.queue(&format!(
             "CAP REQ :echo-message batch draft/chathistory\r\nPASS {nick}:{PASSWORD}\r\nNICK {nick}\r\n\
              USER bench 0 * :bench\r\nCAP END\r\n{always_on}JOIN {}\r\nPING ready\r\n",
@@ -83,7 +86,7 @@ impl Writer {
             if line.starts_with(&self.prefix) {
                 count -= usize::from(line.contains(" PRIVMSG #"));
             } else if !line.starts_with(":person") {
-                ensure!(!line.contains("FAIL "), "the node refused a message");
+                ensure!(!line.contains("FAIL "), "the node rejected a message");
             }
             Ok(count == 0)
         };

@@ -1,5 +1,5 @@
-//! Load in a closed loop: a fixed number of messages is in flight, and each acknowledged one is
-//! followed by a new one.
+//! Closed-loop load generator. It keeps a fixed number of messages in flight by sending a new message for
+//! each acknowledgement.
 
 use std::time::{Duration, Instant};
 
@@ -9,27 +9,28 @@ use mio::{Events, Poll};
 
 use super::{ANSWERED_WITHIN, connection::Connection, percentiles};
 
-/// Time that is not measured: connections and disks warm up.
+/// Time at the start of a run that is not measured, so that connections and disks can warm up.
 const WARM_UP: Duration = Duration::from_millis(500);
 const MEASURED: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Numbers of messages in flight that the benchmarks measure.
+/// The concurrency levels to measure, as numbers of unacknowledged messages.
 pub(crate) const IN_FLIGHT: [usize; 3] = [1, 64, 512];
-/// Maximum number of clients. They share the messages in flight.
+/// Maximum number of clients in a run. The messages in flight are divided evenly among the clients.
 pub(crate) const MAX_CLIENTS: usize = 16;
 
-/// How messages are written to a kind of server, and acknowledgements read.
+/// A wire protocol for sending messages to a server and parsing its acknowledgements.
 pub(crate) trait Protocol {
-    /// Writes the message of a client that has this number.
+    /// Encodes the message with sequence number `number` for `client`, and appends it to `out`.
     fn write(&mut self, client: usize, number: u32, out: &mut Vec<u8>);
-    /// Removes whole replies from what the connection has received, and adds the numbers that they acknowledge.
+    /// Consumes the complete replies in the connection's receive buffer, and appends the acknowledged
+    /// sequence numbers to `numbers`.
     fn read(&mut self, client: usize, connection: &mut Connection, numbers: &mut Vec<u32>) -> Result<()>;
-    /// Whether the server acknowledges the messages of a client in the order in which they were
-    /// sent.
+    /// Returns whether the server acknowledges each client's messages in the order in which they were sent.
     fn keeps_order(&self) -> bool {
         true
     }
-    /// Number of new messages that the server has stored, if its replies tell.
+    /// Returns the number of messages that the server stored during the run, or `None` if its replies do not
+    /// reveal this.
     fn stored(&self) -> Option<u64> {
         None
     }
@@ -44,15 +45,15 @@ pub(crate) struct Measurement {
 
 struct Client {
     connection: Connection,
-    /// When each message was sent, by number.
+    /// The send time of each message, indexed by sequence number.
     sent: Vec<Instant>,
     acknowledged: Sequence,
 }
 
 impl Client {
-    fn send(&mut self, own: usize, protocol: &mut dyn Protocol) {
+    fn send(&mut self, client_index: usize, protocol: &mut dyn Protocol) {
         let number = u32::try_from(self.sent.len()).expect("a run has few enough messages");
-        protocol.write(own, number, &mut self.connection.unsent);
+        protocol.write(client_index, number, &mut self.connection.unsent);
         self.sent.push(Instant::now());
     }
 
@@ -61,12 +62,14 @@ impl Client {
     }
 }
 
-/// Number of clients for so many messages in flight.
+/// Returns the number of clients to use for `in_flight` concurrent messages.
 pub(crate) fn clients(in_flight: usize) -> usize {
     in_flight.min(MAX_CLIENTS)
 }
 
-/// Runs the load. Fails unless every message is stored and acknowledged once, and in order where the server keeps it.
+/// Keeps `in_flight` messages unacknowledged, and measures throughput and latency.
+///
+/// Fails if a message is lost or duplicated. Also fails on reordering, if the protocol guarantees order.
 pub(crate) fn run(
     connections: Vec<Connection>,
     protocol: &mut dyn Protocol,
@@ -74,14 +77,14 @@ pub(crate) fn run(
 ) -> Result<Measurement> {
     let mut poll = Poll::new()?;
     let mut events = Events::with_capacity(256);
-    let each = in_flight / connections.len();
+    let per_client = in_flight / connections.len();
     let from = Instant::now() + WARM_UP;
     let until = from + MEASURED;
     let mut all = Vec::new();
     for (n, connection) in connections.into_iter().enumerate() {
         let mut client = Client { connection, sent: Vec::new(), acknowledged: Sequence::default() };
         client.connection.register(&poll, n)?;
-        (0..each).for_each(|_| client.send(n, protocol));
+        (0..per_client).for_each(|_| client.send(n, protocol));
         client.connection.flush()?;
         all.push(client);
     }

@@ -1,4 +1,4 @@
-//! A client's socket, which never blocks, and its buffers.
+//! A buffered, non-blocking client connection.
 
 use std::{
     io::{self, ErrorKind, Read, Write},
@@ -19,10 +19,10 @@ use super::{
 pub(crate) struct Connection {
     socket: TcpStream,
     layer: Option<Layer>,
-    /// Output of the layer that the socket has not taken yet.
+    /// Bytes encoded by the TLS or WebSocket layer that have not been written to the socket yet.
     encoded: Vec<u8>,
     pub(crate) unsent: Vec<u8>,
-    /// Bytes that were read and not handled yet.
+    /// Received bytes that have not been processed yet.
     pub(crate) received: Vec<u8>,
 }
 
@@ -42,13 +42,13 @@ impl Connection {
              Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
         ));
         let deadline = Instant::now() + ANSWERED_WITHIN;
-        // Byte by byte, since frames may follow at once.
+        // Read one byte at a time, because WebSocket frames may directly follow the HTTP response.
         while !connection.received.ends_with(b"\r\n\r\n") {
-            ensure!(Instant::now() < deadline, "{server} does not answer the WebSocket handshake");
+            ensure!(Instant::now() < deadline, "{server} did not respond to the WebSocket handshake");
             connection.exchange(&mut [0], deadline)?;
         }
         let head = String::from_utf8(std::mem::take(&mut connection.received))?;
-        ensure!(head.starts_with("HTTP/1.1 101"), "{server} refused a WebSocket: {head}");
+        ensure!(head.starts_with("HTTP/1.1 101"), "{server} rejected the WebSocket upgrade: {head}");
         Ok(connection.through(Layer::WebSocket { payload, partial: Vec::new() }))
     }
 
@@ -56,12 +56,15 @@ impl Connection {
         Self { layer: Some(layer), ..self }
     }
 
-    /// Uses a socket that does not block. It may still be connecting.
+    /// Wraps a non-blocking socket, which may still be connecting.
     pub(crate) fn over(socket: TcpStream) -> Self {
         Self { socket, layer: None, encoded: Vec::new(), unsent: Vec::new(), received: Vec::new() }
     }
 
-    /// Each run has a poll of its own, which the sockets of `mio` would refuse.
+    /// Registers the socket with `poll` for read and write events.
+    ///
+    /// This uses the raw file descriptor because each run creates a new `Poll`, and `mio`'s own socket types
+    /// cannot move between polls.
     pub(crate) fn register(&self, poll: &Poll, token: usize) -> io::Result<()> {
         poll.registry().register(
             &mut SourceFd(&self.socket.as_raw_fd()),
@@ -70,12 +73,12 @@ impl Connection {
         )
     }
 
-    /// Adds text to what the next flush sends.
+    /// Appends `text` to the send buffer. It is sent by the next flush.
     pub(crate) fn queue(&mut self, text: &str) {
         self.unsent.extend_from_slice(text.as_bytes());
     }
 
-    /// Sends as much as the socket takes.
+    /// Writes as much buffered data as the socket accepts without blocking.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         let wire = match &mut self.layer {
             Some(layer) => {
@@ -95,7 +98,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads once, through `buffer`. Returns whether anything had arrived.
+    /// Reads from the socket once into the receive buffer, using `buffer` as scratch space. Returns whether
+    /// any data was available.
     pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<bool> {
         match self.socket.read(buffer) {
             Ok(0) => Err(io::Error::new(ErrorKind::UnexpectedEof, "the server closed the connection")),
@@ -111,57 +115,60 @@ impl Connection {
         }
     }
 
-    /// Removes the complete lines from the received bytes. PINGs, which IRC and NATS share, are answered with the next
-    /// flush; all other lines go to `take`.
-    pub(crate) fn take_lines(&mut self, mut take: impl FnMut(&str) -> Result<()>) -> Result<()> {
+    /// Removes all complete lines from the receive buffer and passes them to `handle_line`.
+    ///
+    /// IRC and NATS `PING` lines are not passed on. Instead, a `PONG` is queued for the next flush.
+    pub(crate) fn take_lines(&mut self, mut handle_line: impl FnMut(&str) -> Result<()>) -> Result<()> {
         let end = self.received.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         let lines =
             str::from_utf8(&self.received[..end]).context("the server sent a line that is not UTF-8")?;
         for line in lines.lines() {
             match line.strip_prefix("PING") {
                 Some(token) => write!(self.unsent, "PONG{token}\r\n")?,
-                None => take(line)?,
+                None => handle_line(line)?,
             }
         }
         self.received.drain(..end);
         Ok(())
     }
 
-    /// Sends what is queued, and returns the first line that contains `part`.
-    pub(crate) fn wait_for_line(&mut self, part: &str, within: Duration) -> Result<String> {
-        self.wait_for(&format!("a line with {part:?}"), within, |line| Ok(line.contains(part)))
+    /// Flushes the send buffer, then waits for a line that contains `needle` and returns it.
+    pub(crate) fn wait_for_line(&mut self, needle: &str, timeout: Duration) -> Result<String> {
+        self.wait_for(&format!("a line with {needle:?}"), timeout, |line| Ok(line.contains(needle)))
     }
 
-    /// Sends what is queued, and returns the first line that fits. Lines that arrive with it are dropped. `within`
-    /// limits the whole wait, and `what` names the line in errors.
+    /// Flushes the send buffer, then waits for a line that satisfies `predicate` and returns it.
+    ///
+    /// Other lines are discarded, including later lines from the same read. `timeout` applies to the whole
+    /// wait. `description` names the expected line in error messages.
     pub(crate) fn wait_for(
         &mut self,
-        what: &str,
-        within: Duration,
-        mut fits: impl FnMut(&str) -> Result<bool>,
+        description: &str,
+        timeout: Duration,
+        mut predicate: impl FnMut(&str) -> Result<bool>,
     ) -> Result<String> {
-        let deadline = Instant::now() + within;
+        let deadline = Instant::now() + timeout;
         let (mut last, mut is_found) = (String::new(), false);
         let mut buffer = [0; 16 << 10];
         let mut wait = || {
             while !is_found {
-                ensure!(Instant::now() < deadline, "timed out after {within:?}");
+                ensure!(Instant::now() < deadline, "timed out after {timeout:?}");
                 self.exchange(&mut buffer, deadline)?;
                 self.take_lines(|line| {
                     if !is_found {
                         line.clone_into(&mut last);
-                        is_found = fits(line)?;
+                        is_found = predicate(line)?;
                     }
                     Ok(())
                 })?;
             }
             Ok(())
         };
-        wait().with_context(|| format!("while waiting for {what}, after the line {last:?}"))?;
+        wait().with_context(|| format!("while waiting for {description}, after the line {last:?}"))?;
         Ok(last)
     }
 
-    /// Sends what is queued, waits for the socket, and reads once.
+    /// Flushes the send buffer, waits until the socket is ready or `deadline` passes, and reads once.
     fn exchange(&mut self, buffer: &mut [u8], deadline: Instant) -> Result<()> {
         self.flush()?;
         let is_sent = self.unsent.is_empty() && self.encoded.is_empty();

@@ -1,4 +1,4 @@
-//! How a client publishes a message to each kind of server.
+//! Encodes a published message in the wire format of IRC, Redis or NATS.
 
 use std::io::Write;
 

@@ -1,4 +1,4 @@
-//! As much of IRC as the load generators need.
+//! A minimal IRC client for the load generators.
 
 use std::net::SocketAddr;
 
@@ -6,14 +6,15 @@ use anyhow::{Result, bail};
 
 use super::{ANSWERED_WITHIN, channel_in_shard, closed_loop, connection::Connection, dialect::Dialect};
 
-/// Whether a client gets its own messages back, once they are stored.
+/// Whether a client requests the IRCv3 `echo-message` capability. The server echoes a message once it is
+/// stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Echo {
     On,
     Off,
 }
 
-/// Connects, registers and joins a channel.
+/// Connects to `server`, registers as `nick`, and joins `channel`.
 pub(crate) fn join(server: SocketAddr, nick: &str, channel: &str, echo: Echo) -> Result<Connection> {
     let mut connection = Connection::open(server)?;
     ask_to_join(&mut connection, nick, channel, echo)?;
@@ -36,12 +37,15 @@ pub(crate) fn wait_joined(connection: &mut Connection) -> Result<()> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Line {
     Message(u32),
-    /// The server refused a message of this client.
+    /// The server rejected a message that this client sent.
     Refusal,
     Other,
 }
 
-/// Fails if the line ends the connection. In the other dialects, a text is a line of its own.
+/// Classifies a line received from a server. Returns an error for an IRC `ERROR` line, which closes the
+/// connection.
+///
+/// This also recognizes messages from Redis and NATS, which deliver the message text on a separate line.
 pub(super) fn parse(line: &str) -> Result<Line> {
     let text = line.rsplit_once('@').filter(|(head, _)| head.is_empty() || head.ends_with(" :"));
     Ok(match text.and_then(|(_, text)| text.split_once(' ')?.0.parse().ok()) {
@@ -52,8 +56,10 @@ pub(super) fn parse(line: &str) -> Result<Line> {
     })
 }
 
-/// Runs a closed loop with clients that are spread over the nodes. Each has a channel of its own, and the channels are
-/// spread over the shards.
+/// Measures the throughput and latency of chat nodes with `in_flight` unacknowledged messages.
+///
+/// The clients are spread over `nodes`. Each client has its own channel, and the channels are spread over the
+/// shards.
 pub(crate) fn measure(
     nodes: &[SocketAddr],
     shards: u16,
@@ -68,7 +74,8 @@ pub(crate) fn measure(
     closed_loop::run(connections, &mut protocol, in_flight)
 }
 
-/// The channel of each client. The echo of a message is its acknowledgement.
+/// The closed-loop protocol for IRC, which treats a message's echo as its acknowledgement. Holds each
+/// client's channel name.
 struct Channels(Vec<String>);
 
 impl closed_loop::Protocol for Channels {
@@ -80,7 +87,7 @@ impl closed_loop::Protocol for Channels {
         connection.take_lines(|line| {
             match parse(line)? {
                 Line::Message(number) => numbers.push(number),
-                Line::Refusal => bail!("the server refused a message: {line}"),
+                Line::Refusal => bail!("the server rejected a message: {line}"),
                 Line::Other => {}
             }
             Ok(())

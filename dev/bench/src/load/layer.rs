@@ -1,4 +1,4 @@
-//! TLS or WebSocket between a connection's buffers and its socket.
+//! An optional TLS or WebSocket layer between a connection's buffers and its socket.
 
 use std::io::{self, Read, Write};
 
@@ -10,25 +10,26 @@ const MASKED: u8 = 0x80;
 
 pub(crate) enum Layer {
     Tls(Box<ClientConnection>),
-    /// Own code, because `tungstenite` would take longer for a frame than the servers that are measured.
+    /// Minimal WebSocket framing. `tungstenite` is not used because it would spend more time per frame than
+    /// the servers under test.
     WebSocket {
         payload: Payload,
-        /// The beginning of a frame.
+        /// The received bytes of a frame that is not complete yet.
         partial: Vec<u8>,
     },
 }
 
-/// The content of a WebSocket frame.
+/// How application data is divided into WebSocket frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Payload {
-    /// One line without its ending.
+    /// Each frame contains one line, without the line terminator.
     Line,
-    /// Any part of the stream.
+    /// Each frame contains an arbitrary part of the byte stream.
     Stream,
 }
 
 impl Layer {
-    /// Appends the bytes for the socket to `wire`.
+    /// Encrypts or frames `plain`, and appends the result to `wire`.
     pub(super) fn encode(&mut self, plain: &[u8], wire: &mut Vec<u8>) -> io::Result<()> {
         match self {
             Self::Tls(tls) => {
@@ -48,7 +49,7 @@ impl Layer {
         Ok(())
     }
 
-    /// Appends what the bytes from the socket carry to `plain`.
+    /// Decrypts or unframes the received bytes in `wire`, and appends the application data to `plain`.
     pub(super) fn decode(&mut self, mut wire: &[u8], plain: &mut Vec<u8>) -> io::Result<()> {
         match self {
             Self::Tls(tls) => {
@@ -81,12 +82,13 @@ fn write_frame(payload: &[u8], wire: &mut Vec<u8>) {
         [0, length @ ..126] => wire.extend([FINAL_BINARY_FRAME, MASKED | length]),
         [high, low] => wire.extend([FINAL_BINARY_FRAME, MASKED | 126, high, low]),
     }
-    // A mask of zeros changes nothing, and costs the server as much as any other.
+    // An all-zero mask leaves the payload unchanged, and costs the server as much to apply as any other mask.
     wire.extend([0; 4]);
     wire.extend_from_slice(payload);
 }
 
-/// The payload of a server's first frame, if it is complete, and the bytes after it.
+/// Splits the first unmasked WebSocket frame off `bytes`. Returns its payload and the remaining bytes, or
+/// `None` if the frame is incomplete.
 fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let ([_, length], rest) = bytes.split_first_chunk()?;
     let (length, rest) = match length {

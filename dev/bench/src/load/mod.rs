@@ -1,6 +1,11 @@
-//! The load generators. [`open_loop`] sends at fixed times, [`closed_loop`] keeps a fixed number of messages
-//! unacknowledged, and [`window`] a fixed number undelivered. All use [`connection`] and [`layer`] for their sockets, and
-//! [`clients::sequence`] to check what arrives. [`dialect`], [`irc`] and [`stores`] have the protocols.
+//! Load generators.
+//!
+//! - [`open_loop`] sends messages at a fixed rate.
+//! - [`closed_loop`] keeps a fixed number of messages unacknowledged.
+//! - [`window`] keeps a fixed number of messages undelivered.
+//!
+//! All generators use [`connection`] and [`layer`] for their sockets, and [`clients::sequence`] to check what
+//! arrives. [`dialect`], [`irc`] and [`stores`] implement the protocols.
 
 pub(crate) mod closed_loop;
 pub(crate) mod connection;
@@ -17,30 +22,34 @@ use std::{io::Write, time::Duration};
 
 use chat_entry::ids::{ShardId, channel_shard};
 
-/// Bytes of a message's text.
+/// Length of each generated message's text, in bytes.
 pub(crate) const TEXT_BYTES: usize = 128;
-/// Longest time for an answer of a server. A message that has not arrived this long after the end of a run is lost.
+/// Timeout for a server's response. A message counts as lost if it has not arrived this long after the end of
+/// a run.
 pub(crate) const ANSWERED_WITHIN: Duration =
     if cfg!(test) { Duration::from_secs(5) } else { Duration::from_secs(20) };
 
-/// Appends the text of the message with this number.
+/// Appends a message text to `out`: the sequence number `number`, padded to [`TEXT_BYTES`] bytes.
 pub(crate) fn write_text(number: u32, out: &mut Vec<u8>) {
     let end = out.len() + TEXT_BYTES;
     write!(out, "@{number} ").expect("writing to a Vec does not fail");
     out.resize(end, b'x');
 }
 
-/// The first of the channel names with this prefix that falls into this channel shard. They count from 1.
-pub(crate) fn channel_in_shard(prefix: &str, shard: u16, shards: u16) -> String {
+/// Returns a channel name that starts with `prefix` and hashes to `shard`. Channel shards are numbered from 1
+/// to `shard_count`.
+pub(crate) fn channel_in_shard(prefix: &str, shard: u16, shard_count: u16) -> String {
     let mut names = (0_u32..).map(|n| format!("{prefix}{n}"));
-    names.find(|name| channel_shard(name, shards) == ShardId(shard)).expect("names fall into every shard")
+    names
+        .find(|name| channel_shard(name, shard_count) == ShardId(shard))
+        .expect("names fall into every shard")
 }
 
 pub(crate) fn channel_in_each_shard(prefix: &str, shards: u16) -> Vec<String> {
     (1..=shards).map(|shard| channel_in_shard(prefix, shard, shards)).collect()
 }
 
-/// The median and the 99th percentile; `None` if there are no latencies.
+/// Returns the median and the 99th percentile of `latencies`, or `None` if it is empty.
 pub(crate) fn percentiles(mut latencies: Vec<Duration>) -> Option<[Duration; 2]> {
     latencies.sort_unstable();
     let last = latencies.len().checked_sub(1)?;

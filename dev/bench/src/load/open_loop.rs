@@ -1,5 +1,6 @@
-//! Load in an open loop: the writers send in turn at fixed times, whatever comes back. Latencies count from the time at
-//! which a message was meant to be sent, so a delay of its writer is included (no coordinated omission).
+//! Open-loop load generator. The writers take turns sending at a fixed rate, regardless of responses.
+//!
+//! Latency is measured from a message's scheduled send time, which avoids coordinated omission.
 
 use std::{
     ops::Range,
@@ -22,24 +23,25 @@ use super::{
     irc::{self, Line},
 };
 
-/// Time until the first message, in which lines from before the run are read.
+/// Delay before the first message is sent, during which lines left over from before the run are drained.
 const LEAD: Duration = Duration::from_millis(50);
-/// Longest time between two checks whether the loop must end.
+/// Maximum time between two checks of whether the run has finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// Writes, and ignores the messages that it gets.
+    /// The client sends messages and ignores the messages that it receives.
     Publisher,
-    /// Must get every message of its channel.
+    /// The client sends nothing, and must receive every message in its channel.
     Subscriber,
-    /// Writes, and must get every message of its channel. The echo of its own is their acknowledgement.
+    /// The client sends messages and must receive every message in its channel. The echo of its own message
+    /// counts as the acknowledgement.
     Both,
 }
 
-/// A client that has joined its channel.
+/// A load generator client that has joined its channel.
 pub(crate) struct Client {
-    /// The thread that sends shares it with the one that receives.
+    /// The connection, shared between the sending thread and the receiving thread.
     connection: Mutex<Connection>,
     channel: String,
     role: Role,
@@ -55,7 +57,7 @@ impl Client {
         Self { dialect, ..self }
     }
 
-    /// Sends the messages with these numbers in one write.
+    /// Sends one message for each sequence number in `numbers`, in a single write.
     pub(super) fn send(&self, numbers: Range<u32>) -> Result<()> {
         let mut connection = self.connection();
         numbers.for_each(|number| self.dialect.write_message(&self.channel, number, &mut connection.unsent));
@@ -70,43 +72,54 @@ impl Client {
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) sent: u32,
-    /// Messages that the server refused and did not store.
+    /// Number of messages that the server rejected and did not store.
     pub(crate) refused: u64,
-    /// Latency of every delivery.
+    /// The latency of each delivery of a message to a client.
     pub(crate) latencies: Vec<Duration>,
-    /// Times of the acknowledgements of each writer.
+    /// For each writing client, the times at which its messages were acknowledged.
     pub(crate) acknowledged: Vec<Vec<Instant>>,
 }
 
-/// Sends a message every `apart`, as long as `more` holds for the number of those sent. Then it waits for the messages
-/// in flight. Fails unless every message that was not refused reaches its whole channel, once and in order.
-pub(crate) fn run(clients: &[Client], apart: Duration, more: impl Fn(u32) -> bool + Sync) -> Result<Outcome> {
+/// Sends one message per `interval`, then waits for the outstanding deliveries.
+///
+/// Sending continues while `keep_sending` returns `true` for the number of messages sent so far. Fails unless
+/// every accepted message reaches all readers of its channel exactly once and in order.
+pub(crate) fn run(
+    clients: &[Client],
+    interval: Duration,
+    keep_sending: impl Fn(u32) -> bool + Sync,
+) -> Result<Outcome> {
     let writers = (0..clients.len()).filter(|n| clients[*n].role != Role::Subscriber).collect();
-    let run = Run { clients, writers, began: Instant::now() + LEAD, apart, sent: AtomicU32::new(0) };
+    let run =
+        Run { clients, writers, began: Instant::now() + LEAD, apart: interval, sent: AtomicU32::new(0) };
     let has_ended = AtomicBool::new(false);
     thread::scope(|scope| {
-        // The sender has a thread of its own: a sleep ends within microseconds, and a poll only within a millisecond.
-        let sender = scope.spawn(|| run.send(|sent| more(sent) && !has_ended.load(Ordering::Relaxed)));
+        // Send from a separate thread, because `sleep` is accurate to microseconds whereas `poll` is only
+        // accurate to a millisecond.
+        let sender =
+            scope.spawn(|| run.send(|sent| keep_sending(sent) && !has_ended.load(Ordering::Relaxed)));
         let outcome = run.receive(|| sender.is_finished());
         has_ended.store(true, Ordering::Relaxed);
         sender.join().expect("the sender does not panic").and(outcome)
     })
 }
 
-/// Message `n` of a run is message `n / writers` of writer `n % writers`.
+/// The state of one open-loop run, shared by the sending and receiving threads.
+///
+/// The writers send in round-robin order: message `n` is sent by writer `n % writers.len()`.
 struct Run<'a> {
     clients: &'a [Client],
-    /// Indexes of the clients that write.
+    /// Indexes into `clients` of the clients that send messages.
     writers: Vec<usize>,
     began: Instant,
     apart: Duration,
     sent: AtomicU32,
 }
 
-/// The deliveries to one client.
+/// A record of the messages that one client has received.
 #[derive(Clone)]
 struct Received {
-    /// By writer.
+    /// The sequence numbers received from each writer, used to detect loss, duplication and reordering.
     sequences: Vec<Sequence>,
     acknowledged: Vec<Instant>,
     refused: u64,
@@ -117,8 +130,9 @@ impl Run<'_> {
         self.began + self.apart * number
     }
 
-    fn send(&self, more: impl Fn(u32) -> bool) -> Result<()> {
-        for (number, writer) in (0..).take_while(|sent| more(*sent)).zip(self.writers.iter().cycle()) {
+    fn send(&self, keep_sending: impl Fn(u32) -> bool) -> Result<()> {
+        for (number, writer) in (0..).take_while(|sent| keep_sending(*sent)).zip(self.writers.iter().cycle())
+        {
             sleep(self.due(number).saturating_duration_since(Instant::now()));
             self.sent.store(number + 1, Ordering::Release);
             self.clients[*writer].send(number..number + 1)?;
@@ -134,7 +148,7 @@ impl Run<'_> {
         }
         let sequences = vec![Sequence::default(); self.writers.len()];
         let mut all = vec![Received { sequences, acknowledged: Vec::new(), refused: 0 }; self.clients.len()];
-        // Growing it would pause the receiver.
+        // Preallocate, because a reallocation would pause the receiver.
         let mut latencies = Vec::with_capacity(1 << 20);
         let mut buffer = vec![0; 64 << 10];
         let mut deadline = None;
@@ -159,15 +173,15 @@ impl Run<'_> {
         })
     }
 
-    /// Handles everything that has arrived for client `n`.
+    /// Reads and records all lines that have arrived for the client at `index`.
     fn read(
         &self,
-        n: usize,
+        index: usize,
         buffer: &mut [u8],
         received: &mut Received,
         latencies: &mut Vec<Duration>,
     ) -> Result<()> {
-        let (client, writers) = (&self.clients[n], self.writers.len());
+        let (client, writers) = (&self.clients[index], self.writers.len());
         let mut connection = client.connection();
         while connection.read(buffer)? {
             let now = Instant::now();
@@ -181,7 +195,7 @@ impl Run<'_> {
                         let (count, writer) = (number as usize / writers, number as usize % writers);
                         if received.sequences[writer].receive(count as u64) {
                             latencies.push(now.saturating_duration_since(self.due(number)));
-                            received.acknowledged.extend((self.writers[writer] == n).then_some(now));
+                            received.acknowledged.extend((self.writers[writer] == index).then_some(now));
                         }
                     }
                     Line::Refusal => received.refused += 1,
@@ -193,7 +207,7 @@ impl Run<'_> {
         Ok(connection.flush()?)
     }
 
-    /// The faults of all clients, in the messages of each writer in their channel.
+    /// Counts the lost, duplicated and reordered messages over all clients.
     fn faults(&self, all: &[Received]) -> Faults {
         let sent = self.sent.load(Ordering::Acquire) as usize;
         let of_writer = |(writer, n): (usize, &usize)| {

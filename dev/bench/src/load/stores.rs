@@ -1,4 +1,4 @@
-//! Protocols of the stores that `commit` compares with rooms.
+//! Minimal Redis and JetStream clients for the `commit` benchmark.
 
 use std::{collections::BTreeMap, io::Write, net::SocketAddr};
 
@@ -6,12 +6,15 @@ use anyhow::{Context, Result, bail};
 
 use super::{ANSWERED_WITHIN, TEXT_BYTES, closed_loop::Protocol, connection::Connection, write_text};
 
-/// Pushes onto a list. The server replies with the list's length.
+/// A load generator protocol that appends each message to a Redis list with `RPUSH`. Each reply contains the
+/// list's new length.
 pub(crate) struct Redis {
-    /// Number of replies, by client.
+    /// Number of replies that each client has received.
     answered: Vec<u32>,
-    /// Length of the list before the run, and the greatest one since.
-    lengths: (u64, u64),
+    /// Length of the list before the run.
+    initial_length: u64,
+    /// The greatest list length that the server has reported.
+    max_length: u64,
 }
 
 impl Redis {
@@ -19,12 +22,15 @@ impl Redis {
         let mut connection = Connection::open(server)?;
         connection.queue("LLEN bench\r\n");
         let length = length(&connection.wait_for("the length of the list", ANSWERED_WITHIN, |_| Ok(true))?)?;
-        Ok(Self { answered: vec![0; clients], lengths: (length, length) })
+        Ok(Self { answered: vec![0; clients], initial_length: length, max_length: length })
     }
 }
 
 fn length(reply: &str) -> Result<u64> {
-    Ok(reply.strip_prefix(':').with_context(|| format!("unexpected reply of the store: {reply}"))?.parse()?)
+    Ok(reply
+        .strip_prefix(':')
+        .with_context(|| format!("unexpected reply from the store: {reply}"))?
+        .parse()?)
 }
 
 impl Protocol for Redis {
@@ -34,10 +40,11 @@ impl Protocol for Redis {
         out.extend_from_slice(b"\r\n");
     }
 
-    /// The server replies to the commands in their order.
+    /// Treats each reply as the acknowledgement of the client's oldest outstanding message, because Redis
+    /// replies in order.
     fn read(&mut self, client: usize, connection: &mut Connection, numbers: &mut Vec<u32>) -> Result<()> {
         connection.take_lines(|line| {
-            self.lengths.1 = self.lengths.1.max(length(line)?);
+            self.max_length = self.max_length.max(length(line)?);
             numbers.push(self.answered[client]);
             self.answered[client] += 1;
             Ok(())
@@ -45,15 +52,15 @@ impl Protocol for Redis {
     }
 
     fn stored(&self) -> Option<u64> {
-        Some(self.lengths.1 - self.lengths.0)
+        Some(self.max_length - self.initial_length)
     }
 }
 
-/// Publishes to streams, over which the clients are spread. The server replies with the message's
-/// number in its stream.
+/// A load generator protocol that publishes to JetStream, spreading the clients over several streams. Each
+/// reply contains the message's stream sequence number.
 pub(crate) struct JetStream {
     streams: usize,
-    /// By stream, the first and the last number that was stored by this client.
+    /// The lowest and highest acknowledged sequence number of each stream, keyed by stream name.
     numbers: BTreeMap<String, (u64, u64)>,
 }
 
@@ -70,29 +77,30 @@ impl JetStream {
         Ok(connection)
     }
 
-    /// Tries once to create a stream. The servers may not have found each other yet.
+    /// Makes one attempt to create a stream, and returns the server's response. This can fail while the
+    /// cluster is still forming.
     pub(crate) fn create(server: SocketAddr, stream: usize, replicas: usize) -> Result<String> {
         let mut connection = Self::open_connection(0, server)?;
-        let wanted = format!(
+        let config = format!(
             "{{\"name\":\"S{stream}\",\"subjects\":[\"s{stream}\"],\"storage\":\"file\",\"retention\":\"limits\",\
              \"discard\":\"old\",\"num_replicas\":{replicas}}}"
         );
-        let length = wanted.len();
-        connection.queue(&format!("PUB $JS.API.STREAM.CREATE.S{stream} _a.0.0 {length}\r\n{wanted}\r\n"));
-        let answer =
+        let length = config.len();
+        connection.queue(&format!("PUB $JS.API.STREAM.CREATE.S{stream} _a.0.0 {length}\r\n{config}\r\n"));
+        let response =
             connection.wait_for("the new stream", ANSWERED_WITHIN, |line| Ok(line.starts_with('{')))?;
-        if answer.contains("\"error\"") || !answer.contains("\"config\"") {
-            bail!("cannot create a stream: {answer}");
+        if response.contains("\"error\"") || !response.contains("\"config\"") {
+            bail!("cannot create a stream: {response}");
         }
-        Ok(answer)
+        Ok(response)
     }
 
     fn acknowledged(&mut self, subject: &str, body: &str) -> Result<u32> {
-        let answer: serde_json::Value = serde_json::from_str(body).with_context(|| body.to_owned())?;
+        let response: serde_json::Value = serde_json::from_str(body).with_context(|| body.to_owned())?;
         let stream =
-            answer["stream"].as_str().with_context(|| format!("the server refused a message: {body}"))?;
+            response["stream"].as_str().with_context(|| format!("the server rejected a message: {body}"))?;
         let number =
-            answer["seq"].as_u64().with_context(|| format!("the server refused a message: {body}"))?;
+            response["seq"].as_u64().with_context(|| format!("the server rejected a message: {body}"))?;
         let (first, last) = self.numbers.entry(stream.to_owned()).or_insert((number, number));
         (*first, *last) = (number.min(*first), number.max(*last));
         subject
@@ -113,14 +121,14 @@ impl Protocol for JetStream {
 
     fn read(&mut self, _: usize, connection: &mut Connection, numbers: &mut Vec<u32>) -> Result<()> {
         let Connection { received, unsent: out, .. } = connection;
-        let mut taken = 0;
-        while let Some(end) = received[taken..].iter().position(|byte| *byte == b'\n') {
-            let line = String::from_utf8_lossy(&received[taken..taken + end]).trim_end().to_owned();
-            let mut after = taken + end + 1;
+        let mut consumed = 0;
+        while let Some(end) = received[consumed..].iter().position(|byte| *byte == b'\n') {
+            let line = String::from_utf8_lossy(&received[consumed..consumed + end]).trim_end().to_owned();
+            let mut after = consumed + end + 1;
             if line == "PING" {
                 out.extend_from_slice(b"PONG\r\n");
             } else if line.starts_with("-ERR") {
-                bail!("the server refused a message: {line}");
+                bail!("the server rejected a message: {line}");
             } else if let Some(head) = line.strip_prefix("MSG ") {
                 let words: Vec<&str> = head.split(' ').collect();
                 let length: usize = words.last().context("a reply without a length")?.parse()?;
@@ -129,9 +137,9 @@ impl Protocol for JetStream {
                 after += length + 2;
                 numbers.push(self.acknowledged(words[0], body.trim_end())?);
             }
-            taken = after;
+            consumed = after;
         }
-        received.drain(..taken);
+        received.drain(..consumed);
         Ok(())
     }
 
@@ -156,7 +164,7 @@ mod tests {
 
     #[test]
     fn only_whole_lines_are_read() {
-        let mut redis = Redis { answered: vec![0], lengths: (0, 0) };
+        let mut redis = Redis { answered: vec![0], initial_length: 0, max_length: 0 };
         let mut connection = Connection::idle();
         assert_eq!(connection.feed(&mut redis, b":1\r\n:2\r\n:"), [0, 1]);
         assert_eq!((connection.received, redis.stored()), (b":".to_vec(), Some(2)));

@@ -1,4 +1,4 @@
-//! The loops against a server that makes mistakes.
+//! Tests that the load generators detect lost, duplicated and reordered messages.
 
 use std::{
     io::{BufRead, BufReader, Write},
@@ -19,13 +19,13 @@ use super::{
 const MISTAKES: &str = "deliveries: 1 lost, 1 duplicated, 1 reordered";
 
 impl Connection {
-    /// A connection on which nothing happens, for the tests of protocols.
+    /// Returns a connection without traffic, for testing protocol parsers.
     pub(crate) fn idle() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         Self::open(listener.local_addr().unwrap()).unwrap()
     }
 
-    /// Lets a protocol read these bytes; returns the numbers that they acknowledge.
+    /// Passes `bytes` to `protocol` as received data, and returns the acknowledged sequence numbers.
     pub(crate) fn feed(&mut self, protocol: &mut dyn Protocol, bytes: &[u8]) -> Vec<u32> {
         let mut numbers = Vec::new();
         self.received.extend_from_slice(bytes);
@@ -34,7 +34,8 @@ impl Connection {
     }
 }
 
-/// A server that echoes messages. For its first client, it loses message 1, repeats 2, and sends 3 after 4.
+/// Starts a faulty echo server and returns its address. For its first client, the server drops message 1,
+/// duplicates message 2, and sends message 3 after message 4.
 fn faulty_server() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();

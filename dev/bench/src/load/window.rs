@@ -1,4 +1,5 @@
-//! Fan-out in a closed loop: the publisher stays a fixed number of messages ahead of its slowest reader.
+//! Closed-loop load generator for fan-out. The publisher stays a fixed number of messages ahead of the
+//! slowest reader.
 
 use std::time::{Duration, Instant};
 
@@ -13,14 +14,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) deliveries: u64,
-    /// How often a reader's socket had bytes.
+    /// Number of socket reads by the readers that returned data.
     pub(crate) reads: u64,
-    /// From the first message until the last delivery.
+    /// Time from sending the first message until the last delivery.
     pub(crate) elapsed: Duration,
 }
 
-/// The last client publishes for the given time. Fails unless all others get every message, once and in order.
-pub(crate) fn run(clients: &[Client], window: u32, time: Duration) -> Result<Outcome> {
+/// Publishes messages for `duration`, staying at most `window` messages ahead of the slowest reader.
+///
+/// The last client is the publisher. Fails unless every other client receives every message exactly once and
+/// in order.
+pub(crate) fn run(clients: &[Client], window: u32, duration: Duration) -> Result<Outcome> {
     let (publisher, readers) = clients.split_last().context("a run needs a publisher")?;
     let mut poll = Poll::new()?;
     let mut events = Events::with_capacity(1024);
@@ -32,11 +36,11 @@ pub(crate) fn run(clients: &[Client], window: u32, time: Duration) -> Result<Out
     let mut buffer = vec![0; 256 << 10];
     let (began, mut sent, mut reads) = (Instant::now(), 0, 0);
     loop {
-        let complete = counts.iter().copied().min().context("a run needs a reader")?;
-        if sent == 0 || began.elapsed() < time {
-            publisher.send(sent..complete + window)?;
-            sent = complete + window;
-        } else if complete == sent || began.elapsed() > time + ANSWERED_WITHIN {
+        let delivered_to_all = counts.iter().copied().min().context("a run needs a reader")?;
+        if sent == 0 || began.elapsed() < duration {
+            publisher.send(sent..delivered_to_all + window)?;
+            sent = delivered_to_all + window;
+        } else if delivered_to_all == sent || began.elapsed() > duration + ANSWERED_WITHIN {
             break;
         }
         poll.poll(&mut events, Some(POLL_INTERVAL))?;
@@ -60,18 +64,21 @@ pub(crate) fn run(clients: &[Client], window: u32, time: Duration) -> Result<Out
     Ok(Outcome { deliveries: u64::from(sent) * readers.len() as u64, reads, elapsed })
 }
 
-/// Removes the complete lines, and finds the texts of messages in them. It skips the framing, so that a message costs the
-/// generator equally little in every protocol.
-fn take_numbers(received: &mut Vec<u8>, mut take: impl FnMut(u32) -> Result<()>) -> Result<()> {
+/// Removes the complete lines from `received`, and calls `on_message` with the sequence number of each
+/// message in them.
+///
+/// The protocol framing is not parsed, so that the load generator's cost per message is equally low for every
+/// protocol.
+fn take_numbers(received: &mut Vec<u8>, mut on_message: impl FnMut(u32) -> Result<()>) -> Result<()> {
     let end = memchr::memrchr(b'\n', received).map_or(0, |at| at + 1);
     let mut rest = &received[..end];
     while let Some(at) = memchr::memchr(b'@', rest) {
-        // The source of an IRC line has an `@` too.
+        // Check the surrounding bytes, because the source prefix of an IRC line also contains an `@`.
         if let [b'x', b'\r' | b'\n', after @ ..] = rest.get(at + TEXT_BYTES - 1..).unwrap_or_default()
             && (at == 0 || matches!(rest[at - 1], b':' | b'\n'))
         {
             let digits = rest[at + 1..].iter().take_while(|byte| byte.is_ascii_digit()).take(9);
-            take(digits.fold(0, |number, digit| number * 10 + u32::from(digit - b'0')))?;
+            on_message(digits.fold(0, |number, digit| number * 10 + u32::from(digit - b'0')))?;
             rest = after;
         } else {
             rest = &rest[at + 1..];

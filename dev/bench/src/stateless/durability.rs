@@ -1,4 +1,4 @@
-//! Cost of a store's durability settings: one chat node over each, in a closed loop.
+//! Compares the durability settings of the stores, using a single chat node under closed-loop load.
 
 use std::path::Path;
 
@@ -17,10 +17,11 @@ use crate::{
     table::render_closed_loops,
 };
 
-/// The URL of a store, and its servers, which end when they are dropped.
+/// The URL of a running store, and its servers. Dropping the servers stops them.
 type Store = (String, Vec<Box<dyn StoreServer>>);
 
-/// The kind of a store, its row in the table, and how it starts.
+/// A store configuration to measure: the kind of store, its label in the table, and a function that starts
+/// it.
 type Setting = (StoreKind, &'static str, fn() -> Store);
 
 const SETTINGS: [Setting; 8] = [
@@ -37,7 +38,7 @@ const SETTINGS: [Setting; 8] = [
 pub(super) fn run(program: &Path, stores: &[StoreKind], rounds: usize) -> Result<()> {
     let mut settings: Vec<_> = SETTINGS.into_iter().filter(|(kind, ..)| stores.contains(kind)).collect();
     if stores.contains(&StoreKind::Valkey) && !ValkeyServer::start().reports_flushes() {
-        eprintln!("`?flushedReplicas` is left out: it needs Valkey or Redis 7.2 in PATH");
+        eprintln!("`?flushedReplicas` is skipped: it needs Valkey, or Redis 7.2 or later, in PATH");
         settings.retain(|(_, name, _)| !name.contains("flushedReplicas"));
     }
     let mut rows = vec![<[Vec<Measurement>; IN_FLIGHT.len()]>::default(); settings.len()];
@@ -55,7 +56,7 @@ pub(super) fn run(program: &Path, stores: &[StoreKind], rounds: usize) -> Result
     }
     println!(
         "One chat node with one channel shard. Messages of 128 bytes in a closed loop, {rounds} interleaved rounds of \
-         2 s. One client with 1 message in flight, else {MAX_CLIENTS} clients. Median (lowest–highest).\n"
+         2 s. One client with 1 message in flight, otherwise {MAX_CLIENTS} clients. Median (lowest–highest).\n"
     );
     print!("{}", render_closed_loops(settings.iter().map(|(_, name, _)| *name).zip(&rows)));
     Ok(())

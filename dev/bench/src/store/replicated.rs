@@ -1,5 +1,4 @@
-//! Stores of several servers, in which another server takes over without losing what was
-//! acknowledged.
+//! Replicated stores that can fail over without losing acknowledged writes.
 
 use std::path::Path;
 
@@ -13,21 +12,23 @@ use chat_valkey::test_server::{
 use fixtures::StoreServer;
 use harness::wait_until;
 
-/// The servers end when this value is dropped.
+/// A store with several servers that supports failover. Dropping it stops the servers.
 pub(crate) trait ReplicatedStore {
-    /// URL from which nodes find the primary. May change when redundancy is restored.
+    /// Returns the URL that nodes use to find the primary. It may change after [`Self::restore_redundancy`].
     fn url(&self) -> String;
-    /// Kills the primary. Returns when another server has taken over.
+    /// Kills the primary, and waits until another server has taken over.
     fn fail_over(&mut self) -> Result<()>;
-    /// Replaces or restarts the killed server. Returns when there can be another failover.
+    /// Replaces or restarts the killed server, and waits until the store is ready for another failover.
     fn restore_redundancy(&mut self) -> Result<()>;
-    /// The directories with the logs and data of all servers.
+    /// Returns the directories that contain the logs and data of all servers.
     fn directories(&self) -> Vec<&Path>;
 }
 
-/// One of two replicas confirms every entry, and sentinels promote the one that has more.
+/// A Valkey primary with two replicas, monitored by Sentinel.
+///
+/// One replica must confirm each write. On failover, the sentinels promote the most up-to-date replica.
 pub(super) struct Valkey {
-    // Dropped before the servers, which they would otherwise replace.
+    // Declared first, so that the sentinels stop before the servers and do not trigger a failover.
     sentinels: TestSentinels,
     servers: Vec<ValkeyServer>,
     primary: usize,
@@ -76,11 +77,11 @@ impl ReplicatedStore for Valkey {
     }
 }
 
-/// The standby confirms every commit, and is promoted by hand.
+/// A PostgreSQL primary with a synchronous standby. Failover promotes the standby explicitly.
 pub(super) struct Postgres {
     primary: PostgresServer,
     standby: PostgresServer,
-    /// The killed primaries, of which only the logs remain.
+    /// The former primaries that were killed. Their data is deleted, but their log files are kept.
     replaced: Vec<PostgresServer>,
 }
 
@@ -129,7 +130,7 @@ impl ReplicatedStore for Postgres {
     }
 }
 
-/// A majority of three servers confirms every message.
+/// A three-server JetStream cluster in which a quorum confirms every message.
 pub(super) struct JetStream(JetStreamServers);
 
 impl JetStream {

@@ -1,4 +1,4 @@
-//! The files that a run of faults leaves.
+//! Tests the diagnostic files that a fault scenario leaves behind.
 
 use std::{
     fs,
@@ -17,7 +17,8 @@ fn chat_node() -> PathBuf {
     program
 }
 
-/// Runs a short scenario. Returns its temporary directory, and what it printed if it failed.
+/// Runs a short fault scenario. Returns its temporary directory and, if the scenario failed, its stderr
+/// output.
 fn run(chat_node: &Path) -> (TempDir, Option<String>) {
     let temporary = tempfile::tempdir().unwrap();
     let mut command = Command::new(BENCH);

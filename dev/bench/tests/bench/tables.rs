@@ -1,8 +1,9 @@
-//! Short runs of benchmarks with real servers. Each checks its own deliveries.
+//! Smoke tests that briefly run benchmarks against real servers. Each benchmark verifies its own deliveries.
 
 use std::process::Command;
 
-/// The number of rows in the tables whose first cell begins with each of these names.
+/// Runs `bench` with `arguments`. For each of `names`, returns the number of table rows that start with that
+/// name.
 fn rows<const N: usize>(arguments: &str, names: [&str; N]) -> [usize; N] {
     let output = fixtures::output(Command::new(env!("CARGO_BIN_EXE_bench")).args(arguments.split(' ')));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

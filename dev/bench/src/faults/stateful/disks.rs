@@ -1,4 +1,4 @@
-//! Faults of disks: they are full, fail, stall or are lost.
+//! Disk faults: full disks, failing or slow fsyncs, and lost or rolled-back data directories.
 
 use std::{
     fs, thread,
@@ -15,23 +15,24 @@ use crate::{
     room::Room,
 };
 
-/// The node with the small disk, in scenarios that need one.
+/// Index of the node that gets a small file system in the disk-full scenario.
 const SMALL_DISK_NODE: usize = 0;
 const SMALL_MIB: u32 = 64;
 
-/// A node ends within this time after its disk failed to keep data.
+/// Maximum time that a node may take to exit after an fsync fails.
 const ENDS_WITHIN: Duration = Duration::from_millis(1_500);
-/// Time for which a flush stalls, and time within which other nodes lead.
+/// How long a stalled fsync is delayed.
 const STALL: Duration = Duration::from_secs(8);
 const LED_ELSEWHERE_WITHIN: Duration = Duration::from_secs(5);
-/// Longer than the interval between heartbeats, and than the timeout of Raft's messages.
+/// Delay added to every fsync to simulate a slow disk. It exceeds both the Raft heartbeat interval and the
+/// Raft RPC timeout.
 const SLOW_FLUSH: Duration = Duration::from_millis(400);
 
-/// Puts the data of a node on a small file system, before the room starts.
+/// Mounts a small file system on one node's data directory. Must be called before the room starts.
 pub(super) fn small_disk(room: &Room) -> Result<SmallDisk> {
-    let place = room.data_dir(SMALL_DISK_NODE);
-    fs::create_dir(&place)?;
-    SmallDisk::mount(place, SMALL_MIB)
+    let path = room.data_dir(SMALL_DISK_NODE);
+    fs::create_dir(&path)?;
+    SmallDisk::mount(path, SMALL_MIB)
 }
 
 pub(super) fn full(env: &mut FaultEnv<'_>) -> Result<Proof> {
@@ -56,7 +57,7 @@ pub(super) fn flush_fails(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let strace_output = env.room.data_dir(victim).with_extension("strace");
     let began = Instant::now();
     let injection = Injection::begin(env.room.process(victim)?.id(), "error=EIO", strace_output)?;
-    let outcome = wait_until("the node with the failing disk has ended", || env.room.exit_status(victim))?;
+    let outcome = wait_until("the node with the failing disk has exited", || env.room.exit_status(victim))?;
     let after = began.elapsed();
     let failed = injection.end()?;
     env.wait_progress_at(&env.others(&[victim]))?;
@@ -65,8 +66,8 @@ pub(super) fn flush_fails(env: &mut FaultEnv<'_>) -> Result<Proof> {
     if failed == 0 {
         return Ok(Proof::NotSeen("no flush failed".to_owned()));
     }
-    ensure!(after < ENDS_WITHIN, "the node ended {:.1} s after its disk failed", after.as_secs_f64());
-    Ok(Proof::Seen(format!("{failed} failed, the node ended after {:.1} s: {outcome}", after.as_secs_f64())))
+    ensure!(after < ENDS_WITHIN, "the node exited {:.1} s after its disk failed", after.as_secs_f64());
+    Ok(Proof::Seen(format!("{failed} failed, the node exited after {:.1} s: {outcome}", after.as_secs_f64())))
 }
 
 pub(super) fn flush_stalls(env: &mut FaultEnv<'_>) -> Result<Proof> {
@@ -74,7 +75,7 @@ pub(super) fn flush_stalls(env: &mut FaultEnv<'_>) -> Result<Proof> {
     env.affected.insert(victim);
     let strace_output = env.room.data_dir(victim).with_extension("strace");
     let began = Instant::now();
-    // Stalls the first flush of each thread. One of the threads writes the log.
+    // Stall the first fsync of every thread, which includes the thread that writes the log.
     let once = format!("delay_enter={}:when=1", STALL.as_micros());
     let injection = Injection::begin(env.room.process(victim)?.id(), &once, strace_output)?;
     env.room.wait_leaders_moved(victim)?;
@@ -93,7 +94,8 @@ pub(super) fn flush_stalls(env: &mut FaultEnv<'_>) -> Result<Proof> {
     Ok(Proof::Seen(format!("stalled for {stall} s, other nodes led after {:.1} s", after.as_secs_f64())))
 }
 
-/// Every flush of every node takes a while, as on a network disk that is throttled: the room must get slower, not stop.
+/// Delays every fsync on every node, like a throttled network disk. The room must keep making progress
+/// without any election.
 pub(super) fn flushes_slow(env: &mut FaultEnv<'_>) -> Result<Proof> {
     env.room.wait_leaders_stable()?;
     let before = env.terms()?;
@@ -107,14 +109,15 @@ pub(super) fn flushes_slow(env: &mut FaultEnv<'_>) -> Result<Proof> {
     env.wait_progress_at(&env.others(&[]))?;
     let elections = env.terms()? - before;
     let slowed = injections.into_iter().map(Injection::end).sum::<Result<usize>>()?;
-    ensure!(elections == 0, "{elections} elections, although all nodes and links were there");
+    ensure!(elections == 0, "{elections} elections, although all nodes and links were up");
     Ok(match slowed {
         0 => Proof::NotSeen("no flush was slow".to_owned()),
         _ => Proof::Seen(format!("{slowed} flushes took {} ms, all leaders stayed", SLOW_FLUSH.as_millis())),
     })
 }
 
-/// The node comes back as another member, and the old one is removed, as an administrator does.
+/// Deletes the leader's data directory and restarts the node, which must rejoin as a new Raft member. The old
+/// member is removed, as an administrator would do.
 pub(super) fn disk_lost(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let victim = env.leader()?;
     env.affected.insert(victim);
@@ -133,7 +136,8 @@ pub(super) fn disk_lost(env: &mut FaultEnv<'_>) -> Result<Proof> {
     Ok(Proof::Seen(format!("member {} became {}", &before[..4], &after[..4])))
 }
 
-/// A voter comes back as the same member, but has forgotten entries and votes, as after a restore of its volume.
+/// Restarts the leader from an old copy of its data directory, as after a volume restore. The node keeps its
+/// member ID but loses its recent entries and votes.
 pub(super) fn disk_old(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let victim = env.leader()?;
     env.affected.insert(victim);
@@ -155,18 +159,18 @@ pub(super) fn disk_old(env: &mut FaultEnv<'_>) -> Result<Proof> {
     env.room.start_node(victim)?;
     env.wait_progress_at(&env.others(&[victim]))?;
     env.wait_settled()?;
-    // From here on no majority is without it, so it must be a full voter again.
+    // Kill enough other nodes that every quorum needs the victim, to check that it is a full voter again.
     let absent = &env.others(&[victim])[..(env.room.nodes() - 1) / 2];
     env.affected.extend(absent);
     absent.iter().for_each(|node| env.room.kill(*node));
     env.wait_progress_at(&env.others(&[]))?;
     absent.iter().try_for_each(|node| env.room.start_node(*node))?;
     env.wait_settled()?;
-    // A node that catches up before the others have answered it has nothing to report.
+    // The warning is optional: a node that catches up before its peers respond does not detect the rollback.
     let warned = env.room.log_text(victim)?.contains("lacks entries that it had acknowledged");
     let warned = if warned { ", and warned of it" } else { "" };
     Ok(match forgotten {
-        0 => Proof::NotSeen("the copy lacked no entry".to_owned()),
-        _ => Proof::Seen(format!("it had forgotten at least {forgotten} entries{warned}")),
+        0 => Proof::NotSeen("no entries were missing from the copy".to_owned()),
+        _ => Proof::Seen(format!("the node had lost at least {forgotten} entries{warned}")),
     })
 }

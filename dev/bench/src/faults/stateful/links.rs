@@ -1,4 +1,4 @@
-//! Faults of the network between the nodes. Clients reach all nodes all the time.
+//! Network faults between nodes. Clients can always reach every node.
 
 use std::{
     thread,
@@ -9,10 +9,10 @@ use anyhow::Result;
 
 use super::{FaultEnv, Proof};
 
-/// Time for which a flapping link is down, and then up.
+/// How long a flapping link stays in each state, down or up.
 const FLAPS_EVERY: Duration = Duration::from_millis(200);
 
-/// Every direction from a node of `from` to a node of `to`.
+/// Returns a `(source, destination)` pair for every link from a node in `from` to a node in `to`.
 fn one_way(from: &[usize], to: &[usize]) -> Vec<(usize, usize)> {
     from.iter().flat_map(|from| to.iter().map(move |to| (*from, *to))).collect()
 }
@@ -21,13 +21,13 @@ fn both_ways(some: &[usize], others: &[usize]) -> Vec<(usize, usize)> {
     [one_way(some, others), one_way(others, some)].concat()
 }
 
-/// Blocks these directions as long as the fault lasts. The nodes of `whole` reach a majority, so
-/// their writers must continue.
-fn cut(env: &mut FaultEnv<'_>, lost: &[(usize, usize)], whole: &[usize]) -> Result<Proof> {
-    env.affected.extend(env.others(whole));
-    env.infrastructure.drop_packets(lost, 100)?;
+/// Drops all packets on `blocked_links` for the duration of the fault. Checks that writes still succeed on
+/// `healthy_nodes`, which can reach a quorum.
+fn cut(env: &mut FaultEnv<'_>, blocked_links: &[(usize, usize)], healthy_nodes: &[usize]) -> Result<Proof> {
+    env.affected.extend(env.others(healthy_nodes));
+    env.infrastructure.drop_packets(blocked_links, 100)?;
     thread::sleep(env.duration);
-    env.wait_progress_at(whole)?;
+    env.wait_progress_at(healthy_nodes)?;
     heal(env)
 }
 
@@ -38,7 +38,8 @@ fn heal(env: &FaultEnv<'_>) -> Result<Proof> {
     })
 }
 
-/// Cuts off as many nodes as the room tolerates, the one that leads the most shards among them.
+/// Partitions the largest possible minority from the other nodes. The minority includes the node that leads
+/// the most shards.
 pub(super) fn cut_off_minority(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let leader = env.leader()?;
     let nodes = env.room.nodes();
@@ -48,10 +49,10 @@ pub(super) fn cut_off_minority(env: &mut FaultEnv<'_>) -> Result<Proof> {
 }
 
 pub(super) fn cut_off_follower(env: &mut FaultEnv<'_>) -> Result<Proof> {
-    let one = env.random_node();
-    env.room.transfer_leadership(one)?;
-    let others = env.others(&[one]);
-    cut(env, &both_ways(&[one], &others), &others)
+    let follower = env.random_node();
+    env.room.transfer_leadership(follower)?;
+    let others = env.others(&[follower]);
+    cut(env, &both_ways(&[follower], &others), &others)
 }
 
 pub(super) fn leader_cannot_receive(env: &mut FaultEnv<'_>) -> Result<Proof> {
@@ -66,7 +67,7 @@ pub(super) fn leader_cannot_send(env: &mut FaultEnv<'_>) -> Result<Proof> {
     cut(env, &one_way(&[leader], &others), &others)
 }
 
-/// Cuts the links between two halves. One node still reaches both.
+/// Partitions the room into two halves, except for one node that can still reach both.
 pub(super) fn bridge(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let middle = env.random_node();
     let others = env.others(&[middle]);
@@ -74,16 +75,18 @@ pub(super) fn bridge(env: &mut FaultEnv<'_>) -> Result<Proof> {
     cut(env, &both_ways(some, rest), &[middle])
 }
 
-/// Cuts off as many nodes as the room tolerates, but the leader still reaches one of the majority.
+/// Partitions a minority that includes the leader, but keeps one link between the leader and a node of the
+/// majority.
 pub(super) fn leader_reaches_one(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let leader = env.leader()?;
     let others = env.others(&[leader]);
-    let (gone, majority) = others.split_at((env.room.nodes() - 1) / 2 - 1);
-    let rest = env.others(gone);
-    let lost = [both_ways(gone, &rest), both_ways(&[leader], &majority[1..])].concat();
-    // Of three nodes, the leader and that one are a majority, which the third does not reach.
-    let whole = if gone.is_empty() { &majority[..1] } else { majority };
-    cut(env, &lost, whole)
+    let (isolated, majority) = others.split_at((env.room.nodes() - 1) / 2 - 1);
+    let rest = env.others(isolated);
+    let lost = [both_ways(isolated, &rest), both_ways(&[leader], &majority[1..])].concat();
+    // With three nodes, the leader and its remaining peer form a quorum, so only that peer is sure to make
+    // progress.
+    let healthy_nodes = if isolated.is_empty() { &majority[..1] } else { majority };
+    cut(env, &lost, healthy_nodes)
 }
 
 pub(super) fn flapping(env: &mut FaultEnv<'_>) -> Result<Proof> {

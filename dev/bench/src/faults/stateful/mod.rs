@@ -1,4 +1,4 @@
-//! Faults of a stateful room, whose nodes have a network of their own each.
+//! Fault scenarios for a stateful room. Each node runs in its own network namespace.
 
 mod disks;
 mod links;
@@ -22,41 +22,40 @@ use super::{
     report::Row,
 };
 use crate::{
-    failover::{busiest_leader, nodes},
+    failover::{busiest_leader, parse_node_count},
     room::Room,
 };
 
-/// A room whose nodes are connected by a switch.
+/// The scenario environment for a stateful room, whose nodes are connected by a virtual network switch.
 type FaultEnv<'a> = env::FaultEnv<'a, Switch>;
 
 #[derive(Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     run: RunOptions,
-    /// Nodes of the room: 3, 5 or 7.
-    #[arg(long, default_value_t = 3, value_parser = nodes)]
+    /// Number of chat nodes in the room: 3, 5 or 7.
+    #[arg(long, default_value_t = 3, value_parser = parse_node_count)]
     nodes: usize,
-    /// Add a node, so that each shard has a learner, and split the history.
+    /// Store each shard's history only on its voters. Adds one node, so that every shard has a learner.
     #[arg(long, requires = "compacting")]
     split_history: bool,
-    /// Run only this scenario. Can be given several times.
+    /// Run only this scenario. Can be repeated.
     #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(SCENARIOS.map(|scenario| scenario.name)))]
     only: Vec<String>,
-    /// A `chat-node` of an earlier version, with which `upgrade` begins. Without it, `upgrade`
-    /// begins with the present program, which then writes nothing that the first version did not
-    /// know.
+    /// Path of an older `chat-node` binary for the `upgrade` scenario to start from. By default, the current
+    /// binary emulates the log format of the first release.
     #[arg(long, value_name = "PROGRAM")]
     earlier: Option<PathBuf>,
 }
 
 impl FaultEnv<'_> {
-    /// The node that leads the most shards.
+    /// Returns the index of the node that leads the most shards.
     pub(super) fn leader(&self) -> Result<usize> {
         let leaders = wait_until("every shard has a leader", || self.room.leaders())?;
         Ok(busiest_leader(&leaders, self.room.nodes()))
     }
 
-    /// The terms of all shards together: each election adds at least one.
+    /// Returns the sum of the Raft terms of all shards. Every election increases the sum by at least one.
     pub(super) fn terms(&self) -> Result<u64> {
         let terms =
             |status: NodeStatus| status.cluster.map(|room| room.groups.iter().map(|group| group.term).sum());
@@ -64,13 +63,13 @@ impl FaultEnv<'_> {
         of_all.max().context("no node reports its terms")
     }
 
-    /// Feature level of the log, as the nodes report it.
+    /// Returns the highest feature level (log format version) that any node reports.
     pub(super) fn level(&self) -> Result<u16> {
         let levels = (0..self.room.nodes()).filter_map(|node| self.room.status(node));
         levels.map(|status| status.feature_level).max().context("no node reports a feature level")
     }
 
-    /// Whether a node accepts a channel mode that the first version did not have.
+    /// Returns whether the node accepts channel mode `+C`, which the first release did not support.
     pub(super) fn accepts_new_mode(&mut self, node: usize) -> Result<bool> {
         let name = format!("modest{}", self.random.below(usize::MAX));
         self.runtime.block_on(accepts_mode(self.room.irc(node), &name, 'C'))
@@ -85,12 +84,12 @@ impl Infrastructure for Switch {
 
 struct Scenario {
     name: &'static str,
-    /// Description of the fault in the table.
+    /// Description of the fault, shown in the results table.
     what: &'static str,
     inject_fault: fn(&mut FaultEnv<'_>) -> Result<Proof>,
-    /// One of the nodes has a small disk.
+    /// Whether one node's data directory is placed on a small file system.
     small_disk: bool,
-    /// The nodes begin with an earlier version.
+    /// Whether the nodes initially run an earlier release.
     starts_with_earlier_version: bool,
 }
 
@@ -158,8 +157,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     };
     for scenario in SCENARIOS.iter().filter(wanted) {
         let mut room = Room::stateful(&options.run.chat_node, nodes, options.run.shards)?;
-        (room.tolerate, room.splits_history) =
-            (Some(u16::try_from(options.nodes / 2)?), options.split_history);
+        room.tolerate = Some(u16::try_from(options.nodes / 2)?);
+        room.splits_history = options.split_history;
         let split = if options.split_history { " --split-history" } else { "" };
         let repeat = format!("--nodes {}{split}", options.nodes);
         runner.run_scenario((scenario.name, scenario.what), &repeat, room, |runner, room, row| {
@@ -187,7 +186,7 @@ fn inject_fault(
     let mut histories = (0..room.nodes()).filter_map(|n| room.status(n)?.cluster?.history);
     if options.split_history && histories.all(|history| history.shards_with(HistoryExtent::Newest).is_empty())
     {
-        return Ok(Proof::NotSeen("no node has dropped history: use more --seconds".to_owned()));
+        return Ok(Proof::NotSeen("no node has dropped history: increase --seconds".to_owned()));
     }
     Ok(proof)
 }

@@ -1,4 +1,4 @@
-//! Faults of processes: they are killed, frozen or replaced by another version.
+//! Process faults: nodes are killed, frozen or upgraded.
 
 use std::{thread, time::Instant};
 
@@ -38,7 +38,7 @@ pub(super) fn kill_follower(env: &mut FaultEnv<'_>) -> Result<Proof> {
     if led {
         return Ok(Proof::NotSeen("the node led a shard when it was killed".to_owned()));
     }
-    Ok(Proof::Seen("it led no shard when it was killed".to_owned()))
+    Ok(Proof::Seen("the node led no shard when it was killed".to_owned()))
 }
 
 pub(super) fn kill_all(env: &mut FaultEnv<'_>) -> Result<Proof> {
@@ -79,21 +79,22 @@ pub(super) fn freeze_leader(env: &mut FaultEnv<'_>) -> Result<Proof> {
     })
 }
 
-/// The feature level of the mode that `accepts_new_mode` tries.
+/// The feature level (log format version) that introduced channel mode `+C`.
 const NEW_MODE_SINCE: u16 = 2;
 
-/// Until the last node runs the newer program, the log holds nothing that the others cannot read.
+/// Performs a rolling upgrade, and checks that new log features are enabled only after the last node is
+/// upgraded.
 pub(super) fn upgrade(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let supported = FeatureLevel::SUPPORTED.0;
     let nodes = env.others(&[]);
     env.affected.extend(&nodes);
-    // An earlier release may support any level, also the present one.
+    // An earlier release may support any feature level, including the current one.
     let earlier = env.room.held_level(nodes[0]).map_or_else(|| env.level(), Ok)?;
     for node in &nodes {
         let name = env.room.name(*node).to_owned();
         ensure!(
             env.level()? <= earlier,
-            "the feature level rose while {name} ran a program that does not support it"
+            "the feature level rose while {name} ran a version that does not support it"
         );
         ensure!(
             earlier >= NEW_MODE_SINCE || !env.accepts_new_mode(*node)?,

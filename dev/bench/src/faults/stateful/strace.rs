@@ -1,31 +1,32 @@
-//! System calls of a node that strace delays or lets fail.
+//! Uses strace to delay a node's `fdatasync` calls or make them fail.
 
 use std::{fs, path::PathBuf, process::Command};
 
 use anyhow::Result;
 use harness::process::{Process, Signal};
 
-/// Faults in the flushes of a node, from `begin` to `end`.
+/// An strace process that injects faults into a node's `fdatasync` calls.
 pub(super) struct Injection {
     tracer: Process,
     output: PathBuf,
 }
 
 impl Injection {
-    /// `what` describes the fault as strace expects it after the name of the call. strace writes to
-    /// the file `output`.
-    pub(super) fn begin(node: u32, what: &str, output: PathBuf) -> Result<Self> {
+    /// Attaches strace to the process `pid` and starts injecting faults.
+    ///
+    /// `fault` uses the syntax of strace's `inject` option, such as `error=EIO`. The trace is written to the
+    /// file `output`.
+    pub(super) fn begin(pid: u32, fault: &str, output: PathBuf) -> Result<Self> {
         let mut command = Command::new("strace");
-        command.args(["-f", "-p", &node.to_string(), "-e", "trace=fdatasync"]);
-        command.args(["-e", &format!("inject=fdatasync:{what}"), "-o"]).arg(&output);
+        command.args(["-f", "-p", &pid.to_string(), "-e", "trace=fdatasync"]);
+        command.args(["-e", &format!("inject=fdatasync:{fault}"), "-o"]).arg(&output);
         Ok(Self { tracer: Process::start(&mut command)?, output })
     }
 
-    /// Lets the node continue without faults, if it still runs. Returns the number of affected
-    /// calls.
+    /// Stops injecting faults, and returns the number of calls that were delayed or failed.
     pub(super) fn end(mut self) -> Result<usize> {
         if self.tracer.exit_status().is_none() {
-            // On SIGTERM, strace detaches from the node before it ends. After SIGKILL it could not.
+            // Use SIGTERM, because strace cannot detach cleanly from the node after SIGKILL.
             self.tracer.signal(Signal::TERM)?;
             self.tracer.wait(harness::PATIENCE)?;
         }

@@ -1,6 +1,7 @@
-//! Network between the nodes: each has a network namespace of its own, and a bridge connects them
-//! and drops packets on demand. The bridge is in the network namespace of this process, and
-//! everything ends with this process.
+//! A virtual network switch that can drop packets between nodes.
+//!
+//! Each node has its own network namespace, and a Linux bridge connects the namespaces. The bridge is in this
+//! process's network namespace, so everything is cleaned up when the process exits.
 
 use std::{fs, process::Command};
 
@@ -12,13 +13,13 @@ use harness::{
 
 use crate::{process::in_network, room::Room};
 
-/// Address of a node on the bridge.
-fn address(n: usize) -> String {
-    format!("10.77.0.{}", n + 1)
+/// Returns the IP address of the node at `index` on the bridge network.
+fn address(index: usize) -> String {
+    format!("10.77.0.{}", index + 1)
 }
 
 pub(super) struct Switch {
-    /// For each node, a process that only keeps its network namespace.
+    /// One sleeping process per node, which keeps the node's network namespace alive.
     holders: Vec<Process>,
 }
 
@@ -50,7 +51,7 @@ impl Switch {
         Ok(Self { holders })
     }
 
-    /// Moves the nodes of a room that does not run yet into the networks.
+    /// Assigns each node of `room` to its own network namespace. Must be called before the nodes start.
     pub(super) fn connect(&self, room: &mut Room) -> Result<()> {
         for (n, holder) in self.holders.iter().enumerate() {
             room.move_to_network(n, holder.id(), address(n).parse()?);
@@ -58,22 +59,22 @@ impl Switch {
         Ok(())
     }
 
-    /// Drops so many percent of the packets from the first node of each pair to the second. All
-    /// others arrive.
+    /// Drops `percent` percent of the packets for each `(source, destination)` pair of nodes. Replaces any
+    /// earlier rules.
     pub(super) fn drop_packets(&self, pairs: &[(usize, usize)], percent: u8) -> Result<()> {
         let pairs: Vec<_> =
             pairs.iter().map(|(from, to)| format!("{} . {}", address(*from), address(*to))).collect();
-        let by_chance =
+        let random_match =
             if percent < 100 { format!("numgen random mod 100 < {percent} ") } else { String::new() };
         let rules = format!(
             "flush ruleset\ntable bridge faults {{\nchain forward {{\ntype filter hook forward priority 0; policy accept;\n\
-             ip saddr . ip daddr {{ {} }} {by_chance}counter drop\n}}\n}}\n",
+             ip saddr . ip daddr {{ {} }} {random_match}counter drop\n}}\n}}\n",
             pairs.join(", ")
         );
         run(Command::new("nft").args(["-f", "-"]), &rules).map(drop)
     }
 
-    /// Lets all packets through again. Returns how many were dropped.
+    /// Removes all packet drop rules, and returns the number of packets that they dropped.
     pub(super) fn heal(&self) -> Result<u64> {
         let rules = run(Command::new("nft").args(["list", "ruleset"]), "")?;
         run(Command::new("nft").args(["flush", "ruleset"]), "")?;
@@ -81,7 +82,7 @@ impl Switch {
     }
 }
 
-/// Number of packets that the rules have dropped.
+/// Returns the sum of the packet counters in the output of `nft list ruleset`.
 fn dropped(rules: &str) -> u64 {
     let counts = rules
         .split("counter packets ")
@@ -90,22 +91,23 @@ fn dropped(rules: &str) -> u64 {
     counts.sum()
 }
 
-/// Fails unless this process has a network namespace of its own. The host's network must stay as it
-/// is.
+/// Fails unless this process runs in its own network namespace. This protects the host's network
+/// configuration.
 fn ensure_own_network() -> Result<()> {
     let devices = fs::read_to_string("/proc/self/net/dev")?;
-    let others =
+    let has_other_devices =
         devices.lines().skip(2).filter_map(|line| line.split(':').next()).any(|name| name.trim() != "lo");
     ensure!(
-        !others,
+        !has_other_devices,
         "this command changes networks and needs a network namespace of its own: run it as `cargo xtask faults`"
     );
     Ok(())
 }
 
-/// Runs commands of `ip`, one per line, here or in the network namespace of a process.
-fn ip(holder: Option<u32>, batch: &str) -> Result<()> {
-    let mut command = holder.map_or_else(|| Command::new("ip"), |holder| in_network(holder, "ip"));
+/// Runs a batch of `ip` commands, one per line. If `netns_pid` is set, they run in the network namespace of
+/// that process.
+fn ip(netns_pid: Option<u32>, batch: &str) -> Result<()> {
+    let mut command = netns_pid.map_or_else(|| Command::new("ip"), |netns_pid| in_network(netns_pid, "ip"));
     run(command.args(["-batch", "-"]), batch).map(drop)
 }
 

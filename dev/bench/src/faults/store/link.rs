@@ -1,4 +1,4 @@
-//! A faulty network link between a node and its store: a TCP proxy.
+//! A TCP proxy that simulates a faulty network link between a node and its store.
 
 use std::{
     io,
@@ -22,16 +22,17 @@ use tokio::{
     time::sleep,
 };
 
-/// Bytes that a slow link carries at once.
+/// Maximum number of bytes that the proxy forwards in one write.
 const SEGMENT_BYTES: usize = 4 << 10;
-/// Shortest and longest time for which a slow link delays a segment, in milliseconds. The average is
-/// some 150 kB a second.
+/// Minimum and maximum delay per forwarded segment on a slow link, in milliseconds. This gives an average
+/// throughput of about 150 kB/s.
 const SEGMENT_MS: (usize, usize) = (5, 50);
 
-/// Time after which the store closes a half-open connection, since its keepalive packets get no answer.
+/// Time after which the store's side of a half-open connection is reset, to simulate a TCP keepalive timeout.
 const KEEPALIVE: Duration = Duration::from_secs(20);
 
-/// The link works again and its connections end when this value is dropped.
+/// A TCP proxy between a node and its store that can reset, stall or delay connections. Dropping it closes
+/// all its connections.
 pub(super) struct Link {
     pub(super) address: SocketAddr,
     state: Arc<State>,
@@ -50,12 +51,12 @@ struct State {
 struct Condition {
     is_cut: bool,
     is_slow: bool,
-    /// How often the link forgot its connections. Those from before are half-open.
+    /// A counter that is incremented to make all existing connections half-open.
     forgotten: usize,
 }
 
 impl Link {
-    /// Creates a link to a server. Nodes connect to its address instead of the server's.
+    /// Starts a proxy for `server`. Nodes should connect to the proxy's `address` instead of the server.
     pub(super) fn new(runtime: &Runtime, server: SocketAddr, seed: u64) -> Result<Self> {
         let address = reserve();
         let listener = runtime.block_on(TcpListener::bind(address))?;
@@ -70,38 +71,40 @@ impl Link {
         Ok(Self { address, state, task })
     }
 
-    /// Resets all connections, and new ones too until [`Self::repair`].
+    /// Resets all existing connections, and keeps resetting new connections until [`Self::repair`] is called.
     pub(super) fn cut(&self) {
         self.state.condition.send_modify(|condition| condition.is_cut = true);
     }
 
-    /// Delays everything until [`Self::repair`].
+    /// Delays all forwarded data until [`Self::repair`] is called.
     pub(super) fn slow_down(&self) {
         self.state.condition.send_modify(|condition| condition.is_slow = true);
     }
 
-    /// Carries nothing more over the present connections, which stay open on both sides. New ones work.
+    /// Makes all existing connections half-open: their sockets stay open, but no data is forwarded. New
+    /// connections work normally.
     pub(super) fn forget_connections(&self) {
         self.state.condition.send_modify(|condition| condition.forgotten += 1);
     }
 
     pub(super) fn repair(&self) {
         self.state.condition.send_modify(|condition| {
-            (condition.is_cut, condition.is_slow) = (false, false);
+            condition.is_cut = false;
+            condition.is_slow = false;
         });
     }
 
-    /// Number of connections that were reset.
+    /// Returns the number of connections that the proxy has reset.
     pub(super) fn resets(&self) -> usize {
         self.state.resets.load(Ordering::Relaxed)
     }
 
-    /// Number of connections that were half-open.
+    /// Returns the number of connections that the proxy has made half-open.
     pub(super) fn half_open(&self) -> usize {
         self.state.half_open.load(Ordering::Relaxed)
     }
 
-    /// Number of segments that were delayed.
+    /// Returns the number of data segments that the proxy has delayed.
     pub(super) fn delayed(&self) -> usize {
         self.state.delayed.load(Ordering::Relaxed)
     }
@@ -114,38 +117,38 @@ impl Drop for Link {
 }
 
 async fn accept(listener: TcpListener, server: SocketAddr, state: Arc<State>) {
-    // The connections end with this task.
+    // Aborting this task drops the set, which closes all connections.
     let mut connections = JoinSet::new();
     loop {
-        // A connection that was closed before it was accepted is no failure of the link.
+        // Ignore accept errors: the peer may have closed the connection before it was accepted.
         let Ok((node, _)) = listener.accept().await else { continue };
         connections.spawn(connect(node, server, Arc::clone(&state)));
         while connections.try_join_next().is_some() {}
     }
 }
 
-/// Carries a connection until it ends, is reset or becomes half-open.
+/// Proxies one connection until it is closed, reset or made half-open.
 async fn connect(mut node: TcpStream, server: SocketAddr, state: Arc<State>) {
     let mut condition = state.condition.subscribe();
     let Condition { is_cut, forgotten, .. } = *condition.borrow();
-    // The node sees a server that is down as a connection that ends at once.
+    // If the store is down, the node sees its connection close immediately.
     let Ok(mut store) = TcpStream::connect(server).await else { return };
     let _ = (node.set_nodelay(true), store.set_nodelay(true));
     let changed = condition.wait_for(|now| is_cut || now.is_cut || now.forgotten != forgotten);
     let is_cut = tokio::select! {
-        // Nothing that is sent after the fault arrives.
+        // Check for a fault first, so that no data is forwarded after the fault starts.
         biased;
         changed = changed => changed.is_ok_and(|now| now.forgotten == forgotten),
-        // It ended on one side, or failed.
+        // One side closed the connection, or an I/O error occurred.
         _ = carry(&mut node, &mut store, &state) => return,
     };
     if is_cut {
         state.resets.fetch_add(1, Ordering::Relaxed);
-        // Closing them then sends a reset.
+        // With a linger time of zero, closing a socket sends a TCP reset.
         let _ = (node.set_zero_linger(), store.set_zero_linger());
     } else {
         state.half_open.fetch_add(1, Ordering::Relaxed);
-        // Both sockets stay open, and nobody reads from them.
+        // Keep both sockets open without reading from them.
         sleep(KEEPALIVE).await;
         let _ = store.set_zero_linger();
         drop(store);
@@ -190,7 +193,7 @@ mod tests {
 
     use super::*;
 
-    /// A link to a server that returns what it receives, and a connection over it.
+    /// Starts an echo server behind a proxy, and opens a connection through the proxy.
     fn connected() -> (Runtime, Link, TcpStream) {
         let runtime = Runtime::new().expect("a runtime");
         let listener = TcpListener::bind("127.0.0.1:0").expect("a listener");

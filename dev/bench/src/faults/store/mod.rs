@@ -1,4 +1,4 @@
-//! Faults of the store of a stateless room, and of the links to it.
+//! Fault scenarios for the store of a stateless room, and for the network links to the store.
 
 mod link;
 mod servers;
@@ -27,28 +27,28 @@ use crate::{
 pub(crate) struct Options {
     #[command(flatten)]
     run: RunOptions,
-    /// Where the room keeps its log.
+    /// The kind of store that holds the room's log.
     #[arg(long)]
     store: StoreKind,
-    /// Nodes of the room.
+    /// Number of chat nodes in the room.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(2..=16))]
     nodes: u32,
-    /// Run only this scenario. Can be given several times.
+    /// Run only this scenario. Can be repeated.
     #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(SCENARIOS.map(|scenario| scenario.name)))]
     only: Vec<String>,
 }
 
 struct Scenario {
     name: &'static str,
-    /// Description of the fault in the table.
+    /// Description of the fault, shown in the results table.
     what: &'static str,
     fault: Fault,
 }
 
-/// A fault, and the kind of store that it needs.
+/// A function that injects a fault, tagged with the store setup that it requires.
 enum Fault {
     Single(fn(&mut FaultEnv<'_, LinkedStore>) -> Result<Proof>),
-    /// The server has a small disk.
+    /// A fault that requires a single store server on a small file system.
     SmallDisk(fn(&mut FaultEnv<'_, LinkedStore>) -> Result<Proof>),
     Replicated(fn(&mut FaultEnv<'_, Box<dyn ReplicatedStore>>) -> Result<Proof>),
 }
@@ -101,12 +101,12 @@ const SCENARIOS: [Scenario; 9] = [
     },
 ];
 
-/// Size of the small disk. A new PostgreSQL server takes some 40 MiB.
+/// Size of the store's file system in the disk-full scenario. An empty PostgreSQL server needs about 40 MiB.
 const SMALL_MIB: u32 = 256;
 
-/// A single server, to which each node has a link of its own.
+/// A single store server that each node reaches through its own fault-injecting TCP proxy.
 struct LinkedStore {
-    // Dropped first, while the server still runs.
+    // Declared first, so that it is dropped while the server is still running.
     _disk: Option<SmallDisk>,
     links: Vec<Link>,
     server: Box<dyn StoreServer>,

@@ -1,4 +1,4 @@
-//! The faults, from the death of a server to a full disk.
+//! Fault scenarios for stateless rooms: store crashes, failovers, a full disk, faulty links and killed nodes.
 
 use std::{thread, time::Instant};
 
@@ -21,7 +21,8 @@ use crate::{
 
 type FaultEnv<'a> = env::FaultEnv<'a, LinkedStore>;
 
-/// The clients of all nodes have to wait when their store fails.
+/// Marks all nodes as affected by the fault, and returns their indexes. A store failure stalls the clients of
+/// every node.
 fn affect_all<T>(env: &mut env::FaultEnv<'_, T>) -> Vec<usize> {
     let nodes = env.others(&[]);
     env.affected.extend(&nodes);
@@ -38,7 +39,7 @@ pub(super) fn kill_store(env: &mut FaultEnv<'_>) -> Result<Proof> {
         killed += 1;
         thread::sleep(env.random_time(0, 3_000));
         env.infrastructure.server.run();
-        // Every other time it is killed while the nodes reconnect.
+        // Wait only every second time, so that the store is also killed while the nodes are reconnecting.
         if killed % 2 == 0 {
             env.wait_progress_at(&nodes)?;
         }
@@ -67,7 +68,7 @@ pub(super) fn freeze_store(env: &mut FaultEnv<'_>) -> Result<Proof> {
     })
 }
 
-/// Calls `count` for the link of every node.
+/// Returns the sum of `count` over the store links of all nodes.
 fn sum(env: &FaultEnv<'_>, count: fn(&Link) -> usize) -> usize {
     env.infrastructure.links.iter().map(count).sum()
 }
@@ -79,7 +80,7 @@ pub(super) fn cut_links(env: &mut FaultEnv<'_>) -> Result<Proof> {
     while times == 0 || Instant::now() < end {
         let first = env.random_node();
         env.infrastructure.links[first].cut();
-        // The other nodes lose their connections at other moments.
+        // Cut the other nodes' links after a random delay.
         thread::sleep(env.random_time(0, 500));
         env.infrastructure.links.iter().for_each(Link::cut);
         thread::sleep(env.random_time(0, 1_000));
@@ -100,7 +101,7 @@ pub(super) fn half_open_links(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let mut times = 0;
     while times < nodes.len() || Instant::now() < end {
         env.infrastructure.links[victim].forget_connections();
-        // New connections work, so this node must replace the old ones.
+        // New connections work, so the node must recover by replacing its half-open connections.
         env.wait_progress_at(&nodes)?;
         victim = (victim + 1) % nodes.len();
         times += 1;
@@ -129,21 +130,21 @@ pub(super) fn fill_disk(env: &mut FaultEnv<'_>) -> Result<Proof> {
     let nodes = affect_all(env);
     let floods = env.flood(&nodes);
     let filler = Filler::fill(env.infrastructure.server.directory())?;
-    let refusal = |node: &usize| {
+    let read_only_reason = |node: &usize| {
         env.room
             .status(*node)
             .filter(|status| status.state == NodeState::ReadOnly)
             .map(|status| status.reason)
     };
-    let filled = wait_until("all nodes refuse writes because the store is full", || {
-        nodes.iter().map(refusal).collect::<Option<Vec<_>>>()
+    let filled = wait_until("all nodes reject writes because the store is full", || {
+        nodes.iter().map(read_only_reason).collect::<Option<Vec<_>>>()
     });
     floods.iter().for_each(tokio::task::JoinHandle::abort);
     let reasons = filled?;
     thread::sleep(env.duration);
     drop(filler);
-    let ended = if restart_ended(&mut *env.infrastructure.server) { "; the server had ended" } else { "" };
-    Ok(Proof::Seen(format!("{SMALL_MIB} MiB were full, all nodes refused writes: {}{ended}", reasons[0])))
+    let ended = if restart_ended(&mut *env.infrastructure.server) { "; the server had exited" } else { "" };
+    Ok(Proof::Seen(format!("{SMALL_MIB} MiB were full, all nodes rejected writes: {}{ended}", reasons[0])))
 }
 
 pub(super) fn fail_over(env: &mut env::FaultEnv<'_, Box<dyn ReplicatedStore>>) -> Result<Proof> {
@@ -175,5 +176,5 @@ pub(super) fn kill_nodes(env: &mut FaultEnv<'_>) -> Result<Proof> {
         env.wait_settled()?;
         killed += 1;
     }
-    Ok(Proof::Seen(format!("{killed} nodes killed, the others went on")))
+    Ok(Proof::Seen(format!("{killed} nodes killed, the other nodes kept serving")))
 }

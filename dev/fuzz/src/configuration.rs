@@ -1,11 +1,13 @@
-//! Texts that administrators write. URLs are only parsed: nothing is resolved or connected to.
+//! Fuzz targets for input that administrators write: store URLs and recorded loads.
+//!
+//! URLs are only parsed. No host is resolved or contacted.
 
 use std::time::Duration;
 
 use chat_log::shared::opening::{CredentialFiles, Credentials, ParseEndpoint};
 use contract::duration::Span;
 
-// The library of `chatctl` does not have its experiments.
+// Included by path, because the `chatctl` library does not contain the experiment modules.
 #[path = "../../../operator/chatctl/src/experiment/load/recorded/mod.rs"]
 mod recorded;
 
@@ -21,14 +23,17 @@ pub(crate) fn jetstream_url(input: &[u8]) {
     url(input, "nats", chat_jetstream::address_and_password);
 }
 
-/// A file with a URL; and a password, which is read back if it is encoded, and stays out of messages if it is not.
+/// Fuzzes a store's URL parser, using `input` first as the whole URL and then as its password.
+///
+/// A percent-encoded password must round-trip. An unencoded password must not leak into the parsed address or
+/// an error message.
 fn url(input: &[u8], scheme: &str, parse: ParseEndpoint<(String, Option<String>)>) {
     const SECRET: &str = "zq7secret";
     let files = CredentialFiles { url: "url-file".into(), ca: None };
     let parse = |url| parse(&Credentials { url, ca: None }, &files).map_err(|error| error.to_string());
     let text = contract::text::decode(input).unwrap_or_default();
     if let Err(message) = parse(text.clone()) {
-        assert!(message.contains("url-file"), "the refusal does not name the file: {message}");
+        assert!(message.contains("url-file"), "the error does not name the file: {message}");
     }
 
     let with_password = |password: &str| parse(format!("{scheme}://chat:{password}@store.invalid:7000"));
@@ -39,7 +44,10 @@ fn url(input: &[u8], scheme: &str, parse: ParseEndpoint<(String, Option<String>)
     assert_eq!(with_password(&encoded), Ok(("store.invalid:7000".to_owned(), Some(password))));
 }
 
-/// The CSV of an experiment: whole, and a part that its own cells select.
+/// Fuzzes the parser for CSV files that record an experiment's load over time.
+///
+/// The input is parsed twice: once in full, and once limited to the time range between its second and third
+/// lines.
 pub(crate) fn recorded_load(input: &[u8]) {
     let text = recorded::decode(input).unwrap_or_else(|_| String::from_utf8_lossy(input).into_owned());
     crate::irc::round_trip::<Span>(&text);
@@ -52,7 +60,7 @@ pub(crate) fn recorded_load(input: &[u8]) {
     };
     match recorded::recorded(&text, &recorded::Selection::default()) {
         Ok(recording) => check(recording),
-        Err(error) => assert!(error.to_string().contains("line"), "the refusal names no line: {error}"),
+        Err(error) => assert!(error.to_string().contains("line"), "the error has no line number: {error}"),
     }
     let time = |line: usize| text.lines().nth(line)?.split([',', ';', '\t']).next();
     let part = recorded::Selection { column: Some("2"), scale: 0.5, from: time(1), to: time(2) };

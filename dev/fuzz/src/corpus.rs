@@ -1,9 +1,11 @@
-//! Reads the files in `corpus/`: one input in each line, with the escapes of a Rust byte string. `\(500:ab\)` stands
-//! for 500 times `ab`. Comments begin with `# `.
+//! Reads the seed files in `corpus/`.
+//!
+//! Each line is one input, written with the escapes of a Rust byte string. In addition, `\(500:ab\)` repeats
+//! `ab` 500 times. Lines that start with `# ` are comments.
 
 use std::{fs, path::Path};
 
-/// Words that mutations insert.
+/// Returns the fuzzing dictionary: the tokens that mutations insert into inputs.
 pub fn dictionary() -> Vec<Vec<u8>> {
     read("dictionary.txt")
 }

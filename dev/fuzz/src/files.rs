@@ -1,4 +1,4 @@
-//! The files of a data directory, and the payloads of Raft's records.
+//! Fuzz targets for the files in a node's data directory, and for the payloads of Raft log records.
 
 use chat_log::{
     disk::{Disk, memory::MemoryDisk},
@@ -7,7 +7,9 @@ use chat_log::{
 };
 use chat_raft::{record, state_machine::LastIncluded};
 
-/// The file `identity`: as it is, and with a line that has its checksum.
+/// Fuzzes the parser for the data directory's `identity` file.
+///
+/// The input is parsed both unchanged and with a valid checksum line appended.
 pub(crate) fn identity(input: &[u8]) {
     let checksum = format!("check {:08x}\n", crc32c::crc32c(input));
     for bytes in [input, &[input, checksum.as_bytes()].concat()] {
@@ -24,7 +26,7 @@ pub(crate) fn put(disk: &MemoryDisk, name: &str, bytes: &[u8]) {
     disk.replace(name, bytes.to_vec());
 }
 
-/// The file of a snapshot: as it is, and with the right checksum.
+/// Fuzzes the snapshot file decoder, both with the input's own checksum and with a corrected one.
 pub(crate) fn snapshot(input: &[u8]) {
     let mut repaired = input.to_vec();
     if let Some(rest) = input.get(20..) {
@@ -39,7 +41,7 @@ pub(crate) fn snapshot(input: &[u8]) {
     assert_eq!(decode_snapshot(&written), Ok(snapshot));
 }
 
-/// The payload of a vote or of an entry.
+/// Fuzzes the decoders for Raft votes and log entries, and checks that entries round-trip.
 pub(crate) fn raft_record(input: &[u8]) {
     let _ = record::decode_vote(input);
     let Ok(payload) = record::decode(input) else { return };

@@ -1,4 +1,4 @@
-//! The parsers of the protocol crate.
+//! Fuzz targets for the IRC parsers in `chat_protocol`.
 
 use std::{fmt, str::FromStr};
 
@@ -15,7 +15,10 @@ use chat_protocol::{
     wire_sizes::{BODY_TEXT_BYTES, CLIENT_LINE_BYTES, MASK_BYTES, TAGS_BYTES},
 };
 
-/// A stream of lines. After an LF, and without any, it does not depend on how it is cut into reads.
+/// Fuzzes the framing, parsing and writing of IRC lines.
+///
+/// Framing must not depend on how the stream is split into reads. This is checked for a stream that starts
+/// with an LF, and for a stream without any LF.
 pub(crate) fn lines(input: &[u8]) {
     let after_lf = [b"\n", input].concat();
     let without_lf = input.iter().map(|&byte| if byte == b'\n' { b'\r' } else { byte }).collect();
@@ -39,18 +42,23 @@ pub(crate) fn lines(input: &[u8]) {
         let mut out = Vec::new();
         LineWriter::begin(&mut out).bare_command("X").params(others.iter().copied()).trailing(last);
         let written = Line::parse(one_line(&out).as_bytes()).expect("a written line is valid");
-        // The writer cuts what does not fit.
-        assert!(bytes.len() > BODY_TEXT_BYTES / 2 || *written.params == *line.params, "{written:?}");
+        // The writer truncates parameters that do not fit in a line.
+        let may_be_truncated = bytes.len() > BODY_TEXT_BYTES / 2;
+        assert!(may_be_truncated || *written.params == *line.params, "{written:?}");
     }
-    let (text, mut out) = (String::from_utf8_lossy(input), Vec::new());
+    let text = String::from_utf8_lossy(input);
+    let mut out = Vec::new();
     let writer = LineWriter::begin(&mut out).tag("label", &text).client_tags(&text);
     writer.command(Source::Server("irc.test"), "X").params(text.split(',')).trailing(&text);
     one_line(&out);
 }
 
-/// The lines of a stream; `None` for one that is too long.
+/// Splits `input` into IRC lines, feeding the framer `read_bytes` bytes at a time.
+///
+/// A line that exceeds the length limit is returned as `None`.
 pub(crate) fn frame(input: &[u8], read_bytes: usize) -> Vec<Option<Vec<u8>>> {
-    let (mut framer, mut lines) = (LineFramer::new(), Vec::new());
+    let mut framer = LineFramer::new();
+    let mut lines = Vec::new();
     for mut read in input.chunks(read_bytes).chain([&b"\n"[..]]) {
         while let Some(framed) = framer.next_line(&mut read) {
             lines.push(match framed {
@@ -63,7 +71,9 @@ pub(crate) fn frame(input: &[u8], read_bytes: usize) -> Vec<Option<Vec<u8>>> {
     lines
 }
 
-/// Checks that output is one valid line within the limits. Returns it without its tags and line ending.
+/// Asserts that `output` is exactly one valid IRC line within the size limits.
+///
+/// Returns the line without its tags and line ending.
 pub(crate) fn one_line(output: &[u8]) -> &str {
     let line = str::from_utf8(output).expect("output is UTF-8").strip_suffix("\r\n").expect("a line ends");
     let (tags, body) = line.split_once(' ').filter(|_| line.starts_with('@')).unwrap_or(("", line));
@@ -78,7 +88,8 @@ pub(crate) fn round_trip<T: FromStr + fmt::Display + fmt::Debug + PartialEq>(tex
     }
 }
 
-/// The tags of a line. Only client tags are passed on to others.
+/// Fuzzes the escaping and parsing of IRC message tags, and checks that only client-only (`+`) tags are
+/// relayed.
 pub(crate) fn tags(input: &[u8]) {
     let text = String::from_utf8_lossy(input).replace('\0', "");
     let mut escaped = Vec::new();
@@ -89,16 +100,18 @@ pub(crate) fn tags(input: &[u8]) {
 
     let line = format!("@{text} TAGMSG #a");
     let Ok(line) = Line::parse(line.as_bytes()) else { return };
-    let passed_on = line.tags.client_only_raw();
-    assert!(passed_on.len() <= text.len());
-    assert!(passed_on.split_terminator(';').all(|tag| tag.starts_with('+')), "{passed_on}");
-    let passed_on = Tags::from_raw(&passed_on);
-    for tag in passed_on.iter().take(8) {
-        assert_eq!(passed_on.get(tag.key), line.tags.get(tag.key));
+    let relayed = line.tags.client_only_raw();
+    assert!(relayed.len() <= text.len());
+    assert!(relayed.split_terminator(';').all(|tag| tag.starts_with('+')), "{relayed}");
+    let relayed = Tags::from_raw(&relayed);
+    for tag in relayed.iter().take(8) {
+        assert_eq!(relayed.get(tag.key), line.tags.get(tag.key));
     }
 }
 
-/// The parameters of MODE behind its target. Each change is announced in words that mean the same.
+/// Fuzzes the parser for the mode string and arguments of a `MODE` command.
+///
+/// Each parsed channel mode change must round-trip through the formatter.
 pub(crate) fn modes(input: &[u8]) {
     let line = [b"MODE ", input].concat();
     let Ok(line) = Line::parse(&line) else { return };
@@ -114,7 +127,9 @@ pub(crate) fn modes(input: &[u8]) {
     }
 }
 
-/// A mask, a space, and a user's prefix.
+/// Fuzzes IRC hostmask matching against a reference implementation.
+///
+/// The input is a mask and a `nick!user@host` prefix, separated by a space.
 pub(crate) fn masks(input: &[u8]) {
     let text = String::from_utf8_lossy(&input[..input.len().min(BODY_TEXT_BYTES)]);
     let (pattern, prefix) = text.split_once(' ').unwrap_or((&text, ""));
@@ -126,9 +141,11 @@ pub(crate) fn masks(input: &[u8]) {
     }
 }
 
+/// Returns whether `text` matches the wildcard `pattern`. This is a simple reference implementation of
+/// `mask::glob`.
 fn matches_by_definition(pattern: &str, text: &str) -> bool {
     let text: Vec<char> = text.chars().collect();
-    // Lengths of the beginnings of the text that the pattern matches so far, ascending.
+    // The lengths of all prefixes of `text` that match the pattern so far, in ascending order.
     let mut lengths = vec![0];
     let mut pattern = pattern.chars().peekable();
     while let (Some(char), Some(&shortest)) = (pattern.next(), lengths.first()) {

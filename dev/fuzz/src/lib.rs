@@ -1,9 +1,12 @@
-//! Fuzz targets: functions that pass any bytes to a parser, and panic unless it ends in a reply, a refusal or a clean
-//! close. Where a writer exists, its output must be read back.
+//! Fuzz targets for the parsers of untrusted input.
 //!
-//! The tests run each target on its seeds and on fixed mutations of them. `cargo xtask fuzz` runs it under libFuzzer.
-//! Seeds come from its [`corpus`], from the transcripts, and from the data of a release. Disks and connections are in
-//! memory: no target opens a socket.
+//! A target passes arbitrary bytes to a parser, and panics unless the result is a reply, a rejection or a
+//! cleanly closed connection. If the format has an encoder, the target also checks that the encoder's output
+//! can be parsed.
+//!
+//! The tests run each target on its seeds and on deterministic mutations of them. `cargo xtask fuzz` runs the
+//! targets under libFuzzer. Seeds come from the target's [`corpus`], from the IRC transcripts, and from data
+//! written by a released version. Disks and connections are in memory, so no target opens a socket.
 
 // Release builds of the other crates do not export their parsers.
 #![cfg(debug_assertions)]
@@ -22,16 +25,19 @@ use std::time::Duration;
 
 use chat_node::fuzz_targets as node;
 
-/// Memory that a byte of input may take. One byte can stand for an empty value of a large type, and a round trip holds
+/// Bytes of memory that a target may allocate for each byte of input.
+///
+/// The factor is large because one byte can encode an empty value of a large type, and a round trip holds
 /// several copies.
 const MEMORY_PER_BYTE: u64 = 512;
 
+/// A fuzz target with its seed inputs and memory limit.
 pub struct Target {
     pub name: &'static str,
     check: fn(&[u8]),
-    /// Seeds in addition to the corpus.
+    /// Returns seed inputs to use in addition to the target's corpus file.
     samples: fn() -> Vec<Vec<u8>>,
-    /// Memory that any input may take.
+    /// Memory in KiB that the target may allocate regardless of the input's size.
     base_kib: u64,
 }
 
@@ -48,7 +54,7 @@ pub const TARGETS: &[Target] = &[
     Target::new("websocket-frames", node::websocket_frames).base_kib(512),
     Target::new("http-requests", |input| to_its_end(node::http_requests(input))).base_kib(256),
     Target::new("proxy-header", node::proxy_header),
-    // With the system's CA certificates.
+    // The limit leaves room for the system's CA certificates.
     Target::new("postgres-url", configuration::postgres_url).base_kib(4096),
     Target::new("valkey-url", configuration::valkey_url),
     Target::new("jetstream-url", configuration::jetstream_url),
@@ -73,33 +79,35 @@ impl Target {
         Self { name, check, samples: Vec::new, base_kib: 64 }
     }
 
-    const fn samples(self, samples: fn() -> Vec<Vec<u8>>) -> Self {
-        Self { samples, ..self }
+    const fn samples(self, seeds: fn() -> Vec<Vec<u8>>) -> Self {
+        Self { samples: seeds, ..self }
     }
 
-    const fn base_kib(self, base_kib: u64) -> Self {
-        Self { base_kib, ..self }
+    const fn base_kib(self, kib: u64) -> Self {
+        Self { base_kib: kib, ..self }
     }
 
-    /// Panics if the input reveals a bug.
+    /// Runs the target on `input`. Panics if a check fails or the target exceeds its memory limit.
     pub fn run(&self, input: &[u8]) {
         let peak = allocation_counter::measure(|| (self.check)(input)).bytes_max;
         let limit = self.base_kib * 1024 + MEMORY_PER_BYTE * input.len() as u64;
         assert!(peak <= limit, "{} bytes of input took {peak} bytes of memory", input.len());
     }
 
-    /// The inputs that mutations start from.
+    /// Returns the target's seed inputs, including those from its corpus file.
     pub fn seeds(&self) -> Vec<Vec<u8>> {
         [corpus::read(&format!("corpus/{}.txt", self.name)), (self.samples)()].concat()
     }
 }
 
-/// Runs a connection in simulated time, which passes whenever all tasks wait.
+/// Runs a connection's future to completion on a Tokio runtime with a paused clock.
+///
+/// Panics if the future is still pending after 60 seconds of simulated time.
 fn to_its_end(connection: impl Future<Output = ()>) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true);
     #[cfg(tokio_unstable)]
     runtime.unhandled_panic(tokio::runtime::UnhandledPanic::ShutdownRuntime);
     let limited = async { tokio::time::timeout(Duration::from_secs(60), connection).await };
-    runtime.build().expect("a runtime").block_on(limited).expect("the connection did not end");
+    runtime.build().expect("a runtime").block_on(limited).expect("the connection did not close");
 }

@@ -1,5 +1,7 @@
-//! Runs the target `FUZZ_TARGET` under libFuzzer, after writing its seeds and the dictionary to the current directory.
-//! `cargo xtask fuzz` builds and starts this program.
+//! Runs the fuzz target named by the `FUZZ_TARGET` environment variable under libFuzzer.
+//!
+//! It first writes the target's seeds and the dictionary to the current directory. `cargo xtask fuzz` builds
+//! and starts this binary.
 
 #![no_main]
 

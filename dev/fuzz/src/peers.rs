@@ -1,4 +1,4 @@
-//! Connections and messages between nodes.
+//! Fuzz targets for the connections and messages between Raft peers.
 
 use std::{
     future, io,
@@ -29,45 +29,50 @@ const OTHER: MemberId = MemberId(1);
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 7000);
 const SHARD: ShardId = ShardId(1);
 
-/// The bytes of another node, on a connection that it has dialed and on one that it has accepted. Then it is silent.
+/// Fuzzes the Raft peer transport, on both an inbound and an outbound connection.
+///
+/// The remote peer sends `input` and then stays silent.
 pub(crate) fn connection(input: &[u8]) {
     to_its_end(async {
-        let (peers, wire, other) = connect(input).await;
-        let listener: Arc<dyn Listener> = wire;
+        let (peers, network, remote) = connect(input).await;
+        let listener: Arc<dyn Listener> = network;
         tokio::spawn(peers::serve(listener, peers, |_, body| future::ready(body)));
-        read_frames(other).await;
+        read_frames(remote).await;
 
-        let (peers, _, other) = connect(input).await;
+        let (peers, _, remote) = connect(input).await;
         peers.set_addresses(OTHER, vec![ADDRESS.to_string()]);
         let call = || peers.call(OTHER, Bytes::from_static(b"request"), Duration::from_secs(5));
-        let _ = tokio::join!(call(), call(), read_frames(other));
+        let _ = tokio::join!(call(), call(), read_frames(remote));
     });
 }
 
-/// A node, its network, and the other end of its one connection, which has sent the input.
+/// Creates a peer transport with one in-memory connection, on which the remote peer has already sent `input`.
+///
+/// Returns the transport, its network, and the remote end of the connection.
 async fn connect(input: &[u8]) -> (Peers, Arc<Wire>, DuplexStream) {
-    let (own, mut other) = tokio::io::duplex(input.len() + 4096);
-    other.write_all(input).await.expect("the buffer holds the input");
-    let wire = Arc::new(Wire(Mutex::new(Some(Box::new(own)))));
+    let (local, mut remote) = tokio::io::duplex(input.len() + 4096);
+    remote.write_all(input).await.expect("the buffer holds the input");
+    let network = Arc::new(Wire(Mutex::new(Some(Box::new(local)))));
     let me = PeerIdentity {
         room: "lounge".into(),
         member: MemberId(2),
         name: "lounge-2".into(),
         advertise: "lounge-2.invalid:7000".into(),
     };
-    let peers = Peers::with_net(wire.clone(), me, None, PeerOptions::default());
+    let peers = Peers::with_net(network.clone(), me, None, PeerOptions::default());
     peers.set_cluster(Some(9));
-    (peers, wire, other)
+    (peers, network, remote)
 }
 
-/// Reads until the node closes the connection, which it does between two frames.
+/// Reads and discards length-prefixed frames until the connection is closed. Panics if a frame's payload is
+/// truncated.
 async fn read_frames(mut stream: DuplexStream) {
     while let Ok(length) = stream.read_u32().await {
         stream.read_exact(&mut vec![0; length as usize]).await.expect("a whole frame");
     }
 }
 
-/// A network of one connection in memory.
+/// An in-memory network that provides a single connection.
 struct Wire(Mutex<Option<Stream>>);
 
 impl Net for Wire {
@@ -89,7 +94,7 @@ impl Listener for Wire {
     }
 }
 
-/// A request or an answer.
+/// Fuzzes the decoders for peer requests and responses, and checks that both round-trip.
 pub(crate) fn message(input: &[u8]) {
     fn round_trip<T: Serialize + DeserializeOwned>(input: &[u8]) {
         let Ok(message) = decode::<T>(input) else { return };
@@ -100,8 +105,10 @@ pub(crate) fn message(input: &[u8]) {
     round_trip::<Answer>(input);
 }
 
-/// Requests to the receiver of a shard; the number of their group names the sender instead. A refused piece leaves
-/// no file, and an installed snapshot can be loaded whole.
+/// Fuzzes the receiving side of a Raft snapshot transfer.
+///
+/// The input is a sequence of encoded requests. Each request's Raft group number is reused as the sender's
+/// ID. A rejected piece must not leave a file behind, and an installed snapshot must be fully readable.
 pub(crate) fn snapshot_transfer(mut input: &[u8]) {
     let disk = MemoryDisk::new();
     let store = SnapshotStore::new(Arc::new(disk.clone()));
@@ -115,7 +122,7 @@ pub(crate) fn snapshot_transfer(mut input: &[u8]) {
             Request::SnapshotPiece(from, piece) => {
                 let before = disk.list().ok();
                 let received = receiver.receive_piece(MemberId(from.into()), piece);
-                assert!(received.is_ok() || disk.list().ok() == before, "a refused piece was stored");
+                assert!(received.is_ok() || disk.list().ok() == before, "a rejected piece was stored");
             }
             Request::InstallSnapshot(from, _) => {
                 let Ok((index, place)) = receiver.complete(MemberId(from.into())) else { continue };
@@ -130,7 +137,7 @@ pub(crate) fn snapshot_transfer(mut input: &[u8]) {
     }
 }
 
-/// One transfer, and two in a row.
+/// Returns two seed inputs: one valid snapshot transfer, and two consecutive transfers.
 pub(crate) fn transfers() -> Vec<Vec<u8>> {
     let transfer = |index| {
         let chunk =

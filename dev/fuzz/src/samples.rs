@@ -1,20 +1,22 @@
-//! Valid data of a release, as seeds.
+//! Loads valid data written by a released version, for use as fuzzing seeds.
 
 use std::{fs, path::Path};
 
 const RELEASE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../chat-node/tests/releases/0.2.0");
 
-/// Contents of the files whose names have this prefix, ordered by name. A relative folder is one of the release.
-pub(crate) fn files(folder: &str, prefix: &str) -> Vec<Vec<u8>> {
-    let listed = fs::read_dir(Path::new(RELEASE).join(folder)).expect(folder).flatten();
+/// Returns the contents of the files in `directory` whose names start with `prefix`, sorted by name.
+///
+/// A relative `directory` is resolved against [`RELEASE_DIR`].
+pub(crate) fn files(directory: &str, prefix: &str) -> Vec<Vec<u8>> {
+    let listed = fs::read_dir(Path::new(RELEASE).join(directory)).expect(directory).flatten();
     let wanted = listed.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
     let mut paths: Vec<_> = wanted.map(|file| file.path()).collect();
-    assert!(!paths.is_empty(), "{folder} has no {prefix}");
+    assert!(!paths.is_empty(), "{directory} has no file whose name starts with {prefix:?}");
     paths.sort();
     paths.iter().map(|path| fs::read(path).expect("a file")).collect()
 }
 
-/// The encoded values whose names have one of these prefixes.
+/// Returns the encoded sample values in `encodings.txt` whose names start with one of `prefixes`.
 pub(crate) fn encodings(prefixes: &[&str]) -> Vec<Vec<u8>> {
     let text = fs::read_to_string(Path::new(RELEASE).join("encodings.txt")).expect("the encodings");
     let decode = |hex: &str| {

@@ -1,4 +1,4 @@
-//! Streams of bytes into a worker of the session layer, with the state machines behind it.
+//! Fuzz targets that feed client input to a worker of the session layer, backed by the real state machines.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +13,21 @@ use crate::{irc, samples, state};
 #[path = "../../../chat-node/session/tests/session/harness/random.rs"]
 mod random;
 #[path = "../../../chat-node/session/tests/session/harness/room.rs"]
-#[allow(dead_code, reason = "the transcripts need more of it")]
+#[allow(dead_code, reason = "the transcript tests use more of this module than the fuzz targets do")]
 mod room;
 
 const PASSWORD: &str = "correct-horse";
 const MAX_CLIENTS: usize = 12;
-/// Time within which a client gets an answer or is disconnected, even behind a full queue of throttled lines.
+/// Maximum simulated time in seconds until a client must get a reply or be disconnected. It allows for a full
+/// queue of rate-limited lines.
 const ANSWER_WITHIN_S: usize = 3600;
-/// Time that the steps of a conversation may wait in all: more than the resume window.
+/// Maximum total time in milliseconds that `@wait` steps may advance the clock. It is long enough for a
+/// disconnected session to expire.
 const MAX_WAIT_MS: u64 = 400_000;
-/// Characters of one AUTHENTICATE.
+/// Maximum number of Base64 characters in one `AUTHENTICATE` line.
 const SASL_CHUNK: usize = 400;
 
-/// The bytes of a new connection, under the default rate limit.
+/// Fuzzes IRC registration by sending `input` on a new connection, with the default rate limit.
 pub(crate) fn registration(input: &[u8]) {
     let mut chat = Chat::new(ConnectionLimits::default().command_burst);
     chat.register("bob", "");
@@ -36,8 +38,10 @@ pub(crate) fn registration(input: &[u8]) {
     chat.check_end();
 }
 
-/// The lines and steps of several clients, as in a transcript. `$token` is the last resume token of the client whose
-/// name has the same first letter. Other bytes come from a registered client.
+/// Fuzzes a conversation between several IRC clients, written as the steps of a test transcript.
+///
+/// A line that is not a valid step is sent as raw input by a registered client. `$token` is replaced by the
+/// latest resume token of a client whose name has the same first letter as the sender's.
 pub(crate) fn conversation(input: &[u8]) {
     let mut chat = Chat::new(10_000);
     chat.register("zoe", "message-tags labeled-response batch echo-message");
@@ -52,7 +56,7 @@ pub(crate) fn conversation(input: &[u8]) {
     chat.check_end();
 }
 
-/// The transcripts without their expectations.
+/// Returns the IRC test transcripts as seed inputs, with the expected replies removed.
 pub(crate) fn transcripts() -> Vec<Vec<u8>> {
     let without_captures = |line: &str| {
         let mut parts = line.split("${");
@@ -65,7 +69,9 @@ pub(crate) fn transcripts() -> Vec<Vec<u8>> {
     };
     let is_input = |line: &&str| {
         let first = line.split(' ').next().unwrap_or_default();
-        first.ends_with('>') || first.starts_with('@') && !["@clear", "@closed", "@set"].contains(&first)
+        let is_client_line = first.ends_with('>');
+        let is_supported_step = first.starts_with('@') && !["@clear", "@closed", "@set"].contains(&first);
+        is_client_line || is_supported_step
     };
     let inputs = |text: &Vec<u8>| {
         String::from_utf8_lossy(text)
@@ -75,11 +81,14 @@ pub(crate) fn transcripts() -> Vec<Vec<u8>> {
             .collect::<String>()
             .into()
     };
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../chat-node/session/tests/transcripts");
-    samples::files(folder, "").iter().map(inputs).collect()
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../chat-node/session/tests/transcripts");
+    samples::files(directory, "").iter().map(inputs).collect()
 }
 
-/// A mechanism and the client's messages before Base64, a line each. `$nonce` is that of the server.
+/// Fuzzes SASL authentication.
+///
+/// The first line of `input` is the mechanism. Each further line is a client message before Base64 encoding,
+/// in which `$nonce` is replaced by the server's nonce.
 pub(crate) fn sasl(input: &[u8]) {
     let mut chat = Chat::new(10_000);
     let text = String::from_utf8_lossy(input);
@@ -95,7 +104,7 @@ pub(crate) fn sasl(input: &[u8]) {
             chunks.flat_map(|chunk| chat.send("ann", &[b"AUTHENTICATE ", chunk].concat())).collect();
         assert!(!replies.is_empty() || !chat.clients.contains_key("ann"), "a message got no reply");
         if replies.iter().any(|reply| reply.ends_with("logged in as ann")) {
-            // Other characters may be normalized to those of the password.
+            // Non-ASCII input may be normalized to the correct password.
             assert!(message.contains(PASSWORD) || !message.is_ascii(), "signed in without the password");
         }
         let challenge: Vec<_> =
@@ -114,12 +123,12 @@ pub(crate) fn sasl(input: &[u8]) {
     chat.check_end();
 }
 
-/// A room whose clients check every line that they receive.
+/// An in-memory chat room with simulated clients, which validate every line that they receive.
 struct Chat {
     room: Room,
-    /// Open connections, by name.
+    /// The open connections, keyed by client name.
     clients: BTreeMap<String, ConnectionId>,
-    /// Resume tokens, by the first letter of a name.
+    /// The latest session resume tokens, keyed by the first letter of the client's name.
     tokens: BTreeMap<Option<char>, String>,
 }
 
@@ -134,7 +143,7 @@ impl Chat {
         Self { room, clients: BTreeMap::new(), tokens: BTreeMap::new() }
     }
 
-    /// Runs a step of a transcript; `None` if the line is not one.
+    /// Runs `line` as a transcript step. Returns `None` if it is not a valid step.
     fn step(&mut self, line: &str) -> Option<()> {
         let (verb, rest) = line.split_once(' ')?;
         let (first, others) = rest.split_once(' ').unwrap_or((rest, ""));
@@ -171,7 +180,9 @@ impl Chat {
         self.send_framed(name, Some(line))
     }
 
-    /// Sends a line, on a new connection if the client has none. Returns the replies.
+    /// Sends a line as the client `name`, connecting first if necessary, and returns the replies.
+    ///
+    /// A `line` of `None` simulates a line that exceeds the length limit.
     fn send_framed(&mut self, name: &str, line: Option<&[u8]>) -> Vec<String> {
         if !self.clients.contains_key(name) && self.clients.len() < MAX_CLIENTS {
             let id = self.room.connect_as(ClientInfo {
@@ -192,8 +203,8 @@ impl Chat {
         self.receive(name)
     }
 
-    /// Checks the output of all clients, and returns that of one.
-    fn receive(&mut self, wanted: &str) -> Vec<String> {
+    /// Reads and validates the pending output of all clients. Returns the lines sent to `recipient`.
+    fn receive(&mut self, recipient: &str) -> Vec<String> {
         let mut lines = Vec::new();
         self.clients.retain(|name, id| {
             let output = String::from_utf8(self.room.output(*id)).expect("output is UTF-8");
@@ -201,7 +212,9 @@ impl Chat {
                 if let Some(token) = line.strip_prefix(":irc.test RESUME TOKEN ") {
                     self.tokens.insert(name.chars().next(), token.to_owned());
                 }
-                lines.extend((name == wanted).then(|| line.to_owned()));
+                if name == recipient {
+                    lines.push(line.to_owned());
+                }
             }
             let is_closed = self.room.closed.remove(id).is_some();
             if is_closed {
@@ -213,14 +226,17 @@ impl Chat {
         lines
     }
 
-    /// Every client is still answered, or is disconnected; and a snapshot of the room can be restored.
+    /// Asserts that the room still works after the fuzz input.
+    ///
+    /// Every client must get a reply to `PING` or be disconnected, and the room's state must be restorable
+    /// from a snapshot.
     fn check_end(mut self) {
         self.receive("");
         for name in self.clients.clone().keys() {
             let mut replies = self.send(name, b"PING end");
             let mut seconds = 0..ANSWER_WITHIN_S;
             while self.clients.contains_key(name) && !replies.iter().any(|line| line.contains(" PONG ")) {
-                seconds.next().expect("a client is neither answered nor disconnected");
+                seconds.next().expect("a client got no reply and was not disconnected");
                 self.room.advance_time(1000);
                 replies = self.receive(name);
             }

@@ -1,4 +1,6 @@
-//! Entries, states and history chunks, behind the checksums of their files.
+//! Fuzz targets for log entries, state machine snapshots and history chunks.
+//!
+//! The input goes directly to the decoders, bypassing the checksums of the files that normally contain it.
 
 use std::{iter, sync::LazyLock};
 
@@ -17,17 +19,21 @@ use chat_state::{
 
 use crate::samples;
 
-/// Long enough for history and the replay buffer to expire.
+/// One year in milliseconds, which is long enough for the message history and the replay buffer to expire.
 const YEAR_MS: u64 = 365 * 86_400_000;
 
-/// A room with users, accounts, channels and history.
+/// The state of a sample room with users, accounts, channels and history. Fuzzed entries are applied to a
+/// copy of it.
 static ROOM: LazyLock<(Directory, Vec<ChannelShard>)> = LazyLock::new(|| {
     let directory = Directory::restore(&directories().pop().expect("a snapshot")).expect("a valid state");
     let shards = channel_shards().into_iter().map(|input| restore_channels(&input).expect("a valid state"));
     (directory, shards.filter(|shard| shard.history_bytes() > 0).collect())
 });
 
-/// An entry, or a batch of proposals. Each proposal has an outcome, and leaves a state that can be restored.
+/// Fuzzes the decoders for a log entry and for a batch of proposals.
+///
+/// Whatever decodes must round-trip and apply without a panic. The resulting state must be restorable from a
+/// snapshot.
 pub(crate) fn entries(input: &[u8]) {
     if let Ok(entry) = Entry::decode(input) {
         let mut written = Vec::new();
@@ -43,9 +49,12 @@ pub(crate) fn entries(input: &[u8]) {
 }
 
 fn apply(entry: &Entry) {
-    // A node stops at a level that it does not know.
-    let stops = |proposal: &Proposal| matches!(proposal.command, Command::Common(CommonCommand::RaiseLevel(level)) if level > FeatureLevel::SUPPORTED);
-    if entry.proposals.iter().any(stops) {
+    // A node deliberately stops when the log is raised to a feature level that it does not support.
+    let stops_node = |proposal: &Proposal| match proposal.command {
+        Command::Common(CommonCommand::RaiseLevel(level)) => level > FeatureLevel::SUPPORTED,
+        _ => false,
+    };
+    if entry.proposals.iter().any(stops_node) {
         return;
     }
     let (mut directory, shards) = ROOM.clone();
@@ -63,18 +72,23 @@ fn apply(entry: &Entry) {
     }
 }
 
-/// The entry with the next index and the next stamps of a node, without which its commands would not be looked at.
-fn as_next(entry: &Entry, last: Index, producers: &Producers) -> Entry {
-    let mut entry = Entry { index: Index(last.0 + 1), ..entry.clone() };
+/// Returns a copy of `entry` that is renumbered to follow `last_index`.
+///
+/// The proposals also get the next sequence numbers of a known chat node. Otherwise the state machine would
+/// ignore their commands.
+fn as_next(entry: &Entry, last_index: Index, producers: &Producers) -> Entry {
+    let mut entry = Entry { index: Index(last_index.0 + 1), ..entry.clone() };
     let (incarnation, producer) = producers.open().last().expect("the room has a node");
     let stamps = entry.proposals.iter_mut().map(|proposal| &mut proposal.producer);
     for (stamp, sequence) in stamps.filter(|stamp| stamp.sequence > 0).zip(producer.last_sequence + 1..) {
-        (stamp.incarnation, stamp.sequence) = (incarnation, sequence);
+        stamp.incarnation = incarnation;
+        stamp.sequence = sequence;
     }
     entry
 }
 
-/// The entries of the room's log.
+/// Returns seed inputs for [`fuzz_entries`]: the records of a sample write-ahead log, and sample proposal
+/// batches.
 pub(crate) fn batches() -> Vec<Vec<u8>> {
     let segment = samples::files("local", "wal-").remove(0);
     let header = SegmentHeader::decode(&segment).expect("a valid segment");
@@ -84,21 +98,26 @@ pub(crate) fn batches() -> Vec<Vec<u8>> {
     payloads.filter(|payload| !payload.is_empty()).chain(samples::encodings(&["proposals"])).collect()
 }
 
-/// The state of the directory. If it is restored, it can be written and continued.
+/// Fuzzes restoring the directory shard (users, sessions and accounts) from a snapshot.
+///
+/// A restored state must round-trip and be able to apply another log entry.
 pub(crate) fn directory(input: &[u8]) {
     let Ok(mut directory) = Directory::restore(input) else { return };
     check_directory(&directory);
     directory.apply(&much_later(directory.index(), directory.time_ms()), |_, _| {});
 }
 
-/// The state of a channel shard and its history chunks, with [`SEPARATOR`] between them.
+/// Fuzzes restoring a channel shard from a snapshot.
+///
+/// The input is the encoded state followed by its history chunks, delimited by [`CHUNK_SEPARATOR`].
 pub(crate) fn channels(input: &[u8]) {
     let Some(mut shard) = restore_channels(input) else { return };
     check_channels(&shard);
     shard.apply(&much_later(shard.index(), shard.time_ms()), |_, _| {});
 }
 
-/// Lengths instead would be wrong after most mutations.
+/// Delimiter before each history chunk in a fuzz input. Length prefixes are not used, because most mutations
+/// would invalidate them.
 const SEPARATOR: &[u8] = b"<chunk>";
 
 fn restore_channels(mut input: &[u8]) -> Option<ChannelShard> {

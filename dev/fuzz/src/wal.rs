@@ -1,4 +1,4 @@
-//! Write-ahead logs, opened as a node does at its start.
+//! Fuzz targets for recovering a write-ahead log, as a node does at startup.
 
 use std::sync::Arc;
 
@@ -21,7 +21,9 @@ const SHARDS: u16 = 2;
 const SEGMENT_BYTES: u64 = 4096;
 const MAX_SEGMENTS: usize = 8;
 
-/// The file of a segment: as it is, and with a valid header and the right checksums.
+/// Fuzzes write-ahead log recovery with `input` as a segment file.
+///
+/// The segment is opened both unchanged and with its header and checksums corrected.
 pub(crate) fn segment(input: &[u8]) {
     open(&[input.to_vec()]);
     if input.len() >= SEGMENT_HEADER {
@@ -29,13 +31,17 @@ pub(crate) fn segment(input: &[u8]) {
     }
 }
 
-/// The beginnings of real segments.
+/// Returns the first 2 KiB of several real write-ahead log segments as seed inputs.
 pub(crate) fn segments() -> Vec<Vec<u8>> {
-    ["local", "raft/0", "raft/1"].map(|folder| samples::files(folder, "wal-")[0][..2048].to_vec()).into()
+    ["local", "raft/0", "raft/1"]
+        .map(|directory| samples::files(directory, "wal-")[0][..2048].to_vec())
+        .into()
 }
 
-/// Valid records in any order: kind, group, term, index and payload, in postcard's encoding. Kind 0 begins the next
-/// segment.
+/// Fuzzes write-ahead log recovery with well-formed records in arbitrary order.
+///
+/// The input is a sequence of postcard-encoded `(kind, group, term, index, payload)` tuples. Kind 0 starts a
+/// new segment.
 pub(crate) fn records(mut input: &[u8]) {
     let mut segments = vec![vec![0; SEGMENT_HEADER]];
     while let Ok((record, rest)) = postcard::take_from_bytes::<(u8, u8, u64, u64, &[u8])>(input) {
@@ -54,7 +60,7 @@ pub(crate) fn records(mut input: &[u8]) {
     open(&sealed(segments));
 }
 
-/// Writes the headers of segments and the checksums of their records.
+/// Writes a valid header and correct record checksums into each segment.
 fn sealed(mut segments: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let mut previous_end = SEGMENT_HEADER as u64;
     for (sequence, bytes) in (1..).zip(&mut segments) {
@@ -65,8 +71,8 @@ fn sealed(mut segments: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
         while let Some(length) = bytes.get(offset + 4..).and_then(<[u8]>::first_chunk) {
             let end = offset + RECORD_HEADER + u32::from_le_bytes(*length) as usize;
             let Some(record) = bytes.get_mut(offset..end) else { break };
-            let place = [LOG_ID, sequence, offset as u64].map(u64::to_le_bytes).concat();
-            let checksum = crc32c::crc32c_append(crc32c::crc32c(&place), &record[4..]);
+            let location = [LOG_ID, sequence, offset as u64].map(u64::to_le_bytes).concat();
+            let checksum = crc32c::crc32c_append(crc32c::crc32c(&location), &record[4..]);
             record[..4].copy_from_slice(&checksum.to_le_bytes());
             offset = end.next_multiple_of(ALIGNMENT);
         }
@@ -74,7 +80,9 @@ fn sealed(mut segments: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     segments
 }
 
-/// A log that is not refused can be read, continued, and opened again with the same records.
+/// Opens a write-ahead log that consists of `segments`, and checks it if recovery succeeds.
+///
+/// The log must be readable, accept an append, and keep its records when it is reopened.
 fn open(segments: &[Vec<u8>]) {
     let disk = MemoryDisk::new();
     for (sequence, bytes) in (1..).zip(segments) {
@@ -96,7 +104,7 @@ fn open(segments: &[Vec<u8>]) {
     assert!(continued.starts_with(&recovered) && continued.last().is_some_and(|last| last.payload == [7]));
 }
 
-/// Opens copies of the disk as a single node and as a member.
+/// Opens copies of `disk` as the data directory of a standalone node and of a Raft member.
 fn open_data_directory(disk: &MemoryDisk) {
     let identity = Identity {
         member: MemberId(LOG_ID),

@@ -1,4 +1,4 @@
-//! Runs every target on its seeds, and on mutations of them that are the same in each run.
+//! Runs every fuzz target on its seeds and on deterministic mutations of them.
 
 #![cfg(debug_assertions)]
 
@@ -7,8 +7,9 @@ use std::{collections::BTreeSet, env, fs, panic};
 use fuzz::{TARGETS, corpus};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-/// Each target gets mutations until they have this size in all, or this number.
+/// Maximum total size of the mutated inputs for one target.
 const MUTATED_BYTES: usize = 200_000;
+/// Maximum number of mutated inputs for one target.
 const MUTATIONS: usize = 500;
 
 #[test]
@@ -20,7 +21,7 @@ fn no_input_breaks_a_target() {
         let (seeds, mut random) = (target.seeds(), StdRng::seed_from_u64(seed));
         let mut bytes = 0;
         let mutations = (0..MUTATIONS).map(|_| mutation(&seeds, &words, &mut random)).take_while(|input| {
-            // A few long seeds must not use up the share of the others.
+            // Count at most 1000 bytes per input, so that a few long seeds do not exhaust the budget.
             bytes += input.len().min(1000);
             bytes <= MUTATED_BYTES
         });
@@ -29,10 +30,11 @@ fn no_input_breaks_a_target() {
             failures.push(format!("dev/fuzz/corpus/{}.txt:\n{}", target.name, input.escape_ascii()));
         }
     }
-    assert!(failures.is_empty(), "these inputs fail, and belong in the corpus:\n{}", failures.join("\n"));
+    assert!(failures.is_empty(), "these inputs fail; add them to the corpus:\n{}", failures.join("\n"));
 }
 
-/// `cargo xtask fuzz` finds the targets by these files.
+/// Corpus files and targets must match, because `cargo xtask fuzz` discovers the targets by listing the
+/// files.
 #[test]
 fn every_corpus_has_a_target() {
     let files = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/corpus")).unwrap();

@@ -1,14 +1,14 @@
-//! Compares command lines: commands, flags, values and environment variables that an earlier
-//! version accepted.
+//! Checks that a command-line interface still accepts the subcommands, flags, values and environment
+//! variables of earlier releases.
 
 use clap::{Arg, ArgAction};
 use serde::{Deserialize, Serialize};
 
-/// A command as its callers see it.
+/// A serializable description of a CLI command, with its arguments and subcommands.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 struct Command {
-    /// The name and its aliases, including hidden ones.
+    /// The command's name and aliases, including hidden ones.
     names: Vec<String>,
     #[serde(skip_serializing_if = "is_false")]
     needs_subcommand: bool,
@@ -21,11 +21,13 @@ struct Command {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 struct Argument {
-    /// `--flag`, `-f` and aliases; the position of an argument without a name, such as `1`.
+    /// The argument's long flags, short flags and aliases. A positional argument is named by its index, such
+    /// as `1`.
     names: Vec<String>,
     #[serde(skip_serializing_if = "is_false")]
     required: bool,
-    /// Minimum and maximum number of values for each occurrence.
+    /// Minimum and maximum number of values per occurrence of the argument.
+    #[serde(rename = "takes")]
     takes: (usize, usize),
     #[serde(skip_serializing_if = "is_false")]
     repeats: bool,
@@ -33,20 +35,20 @@ struct Argument {
     env: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     default: Option<String>,
-    /// All accepted values, if they are a fixed set.
+    /// The accepted values. Empty if the argument is not restricted to a fixed set.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     values: Vec<String>,
 }
 
-/// Compares a program's command line with that of each release.
+/// Asserts that a binary's command-line interface is backward compatible with every release.
 pub fn check(mut command: clap::Command) {
     command.build();
-    let today = describe(&command);
-    let text = serde_yaml::to_string(&today).expect("plain data");
+    let current = describe(&command);
+    let text = serde_yaml::to_string(&current).expect("plain data");
     crate::check(&format!("commands/{}.yaml", command.get_name().replace(' ', "-")), &text, |released, _| {
         let released: Command = serde_yaml::from_str(released).expect("a sample of a command");
         let mut removed = Vec::new();
-        compare(&released.names[0], &released, &today, &mut removed);
+        compare(&released.names[0], &released, &current, &mut removed);
         removed
     });
 }
@@ -57,7 +59,7 @@ fn describe(command: &clap::Command) -> Command {
         names: names.map(str::to_owned).collect(),
         needs_subcommand: command.is_subcommand_required_set(),
         arguments: command.get_arguments().map(argument).collect(),
-        // `help` repeats all other commands.
+        // Skip the generated `help` subcommand, which duplicates all other subcommands.
         commands: command
             .get_subcommands()
             .filter(|command| command.get_name() != "help")
@@ -78,7 +80,7 @@ fn argument(argument: &Arg) -> Argument {
         takes: (takes.min_values(), takes.max_values()),
         repeats: matches!(argument.get_action(), ArgAction::Append | ArgAction::Count),
         env: argument.get_env().map(|name| name.to_string_lossy().into_owned()),
-        // A default may contain the version, which differs in each release.
+        // Replace the version number in defaults, because it differs in every release.
         default: Some(default.join(" ").replace(crate::VERSION, "VERSION")).filter(|_| !default.is_empty()),
         values: argument
             .get_possible_values()
@@ -89,17 +91,19 @@ fn argument(argument: &Arg) -> Argument {
     }
 }
 
-fn compare(path: &str, released: &Command, today: &Command, removed: &mut Vec<String>) {
-    if today.needs_subcommand && !released.needs_subcommand {
+fn compare(path: &str, released: &Command, current: &Command, removed: &mut Vec<String>) {
+    if current.needs_subcommand && !released.needs_subcommand {
         removed.push(format!("{path}: a subcommand is required now"));
     }
-    let find = |name: &String| today.arguments.iter().find(|argument| argument.names.contains(name));
+    let find = |name: &String| current.arguments.iter().find(|argument| argument.names.contains(name));
     for before in &released.arguments {
         for name in &before.names {
             match find(name) {
-                Some(now) => changes(before, now)
-                    .into_iter()
-                    .for_each(|what| removed.push(format!("{path} {name}: {what}"))),
+                Some(now) => {
+                    for change in changes(before, now) {
+                        removed.push(format!("{path} {name}: {change}"));
+                    }
+                }
                 None => removed.push(format!("{path} {name}: removed")),
             }
         }
@@ -107,12 +111,12 @@ fn compare(path: &str, released: &Command, today: &Command, removed: &mut Vec<St
     let is_known = |now: &&Argument| {
         released.arguments.iter().any(|before| before.names.iter().any(|name| now.names.contains(name)))
     };
-    for now in today.arguments.iter().filter(|now| now.required && !is_known(now)) {
+    for now in current.arguments.iter().filter(|now| now.required && !is_known(now)) {
         removed.push(format!("{path} {}: required now", now.names[0]));
     }
     for before in &released.commands {
         for name in &before.names {
-            match today.commands.iter().find(|command| command.names.contains(name)) {
+            match current.commands.iter().find(|command| command.names.contains(name)) {
                 Some(now) => compare(&format!("{path} {name}"), before, now, removed),
                 None => removed.push(format!("{path} {name}: the command was removed")),
             }
@@ -120,34 +124,34 @@ fn compare(path: &str, released: &Command, today: &Command, removed: &mut Vec<St
     }
 }
 
-fn changes(released: &Argument, today: &Argument) -> Vec<String> {
+fn changes(released: &Argument, current: &Argument) -> Vec<String> {
     let mut changes = Vec::new();
-    if today.required && !released.required {
+    if current.required && !released.required {
         changes.push("required now".to_owned());
     }
-    if today.takes.0 > released.takes.0 || today.takes.1 < released.takes.1 {
+    if current.takes.0 > released.takes.0 || current.takes.1 < released.takes.1 {
         let values =
             |(least, most)| if least == most { format!("{least}") } else { format!("{least} to {most}") };
-        changes.push(format!("accepted {} values, now {}", values(released.takes), values(today.takes)));
+        changes.push(format!("accepted {} values, now {}", values(released.takes), values(current.takes)));
     }
-    if released.repeats && !today.repeats {
+    if released.repeats && !current.repeats {
         changes.push("can only be given once now".to_owned());
     }
-    if released.env.is_some() && released.env != today.env {
+    if released.env.is_some() && released.env != current.env {
         changes.push(format!(
             "environment variable {} is no longer read",
             released.env.as_deref().unwrap_or_default()
         ));
     }
-    if released.default.is_some() && released.default != today.default {
+    if released.default.is_some() && released.default != current.default {
         let text = |default: &Option<String>| default.clone().unwrap_or_else(|| "none".into());
-        changes.push(format!("default {} changed to {}", text(&released.default), text(&today.default)));
+        changes.push(format!("default {} changed to {}", text(&released.default), text(&current.default)));
     }
-    if released.values.is_empty() && !today.values.is_empty() {
-        changes.push(format!("any value was accepted, now only {}", today.values.join(", ")));
+    if released.values.is_empty() && !current.values.is_empty() {
+        changes.push(format!("any value was accepted, now only {}", current.values.join(", ")));
     }
     for value in
-        released.values.iter().filter(|value| !today.values.is_empty() && !today.values.contains(value))
+        released.values.iter().filter(|value| !current.values.is_empty() && !current.values.contains(value))
     {
         changes.push(format!("value {value} was removed"));
     }
@@ -173,18 +177,18 @@ mod tests {
             .subcommand(Command::new("check").arg(Arg::new("server").required(true)))
     }
 
-    fn removed(mut today: Command) -> Vec<String> {
+    fn removed(mut current: Command) -> Vec<String> {
         let mut released = released();
         released.build();
-        today.build();
+        current.build();
         let mut removed = Vec::new();
-        compare("serve", &describe(&released), &describe(&today), &mut removed);
+        compare("serve", &describe(&released), &describe(&current), &mut removed);
         removed
     }
 
     #[test]
     fn old_names_may_be_hidden_aliases_of_better_ones() {
-        let today = Command::new("serve")
+        let current = Command::new("serve")
             .arg(Arg::new("data").long("data-dir").alias("data").short('d').default_value("data"))
             .arg(Arg::new("only").long("only").action(ArgAction::Append).env("ONLY"))
             .arg(Arg::new("more").long("more"))
@@ -194,19 +198,19 @@ mod tests {
                 PossibleValue::new("logfmt"),
             ]))
             .subcommand(Command::new("probe").alias("check").arg(Arg::new("address").required(true)));
-        assert!(removed(today.clone()).is_empty(), "{:?}", removed(today));
+        assert!(removed(current.clone()).is_empty(), "{:?}", removed(current));
     }
 
     #[test]
     fn removed_and_narrower_arguments_are_reported() {
-        let today = Command::new("serve")
+        let current = Command::new("serve")
             .subcommand_required(true)
             .arg(Arg::new("data").long("data").default_value("elsewhere"))
             .arg(Arg::new("only").long("only").action(ArgAction::SetTrue))
             .arg(Arg::new("format").long("format").required(true).value_parser(["text"]))
             .arg(Arg::new("name").long("name").required(true));
         assert_eq!(
-            removed(today),
+            removed(current),
             [
                 "serve: a subcommand is required now",
                 "serve --data: default data changed to elsewhere",

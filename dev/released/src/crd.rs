@@ -1,19 +1,20 @@
-//! Compares CustomResourceDefinitions: everything that manifests, `kubectl` and autoscalers rely
-//! on.
+//! Checks that a CustomResourceDefinition still offers everything that manifests, `kubectl` and autoscalers
+//! rely on.
 
 use serde_json::Value;
 
 use crate::{data, schema};
 
-/// Compares a definition with that of each release.
-pub fn check(sample: &str, today: &Value) {
-    schema::check_with(sample, today, removed);
+/// Asserts that a CRD is backward compatible with the file `sample` of every release.
+pub fn check(sample: &str, current: &Value) {
+    schema::check_with(sample, current, removed);
 }
 
-/// Compares the names of the resource, and every served version with its schema, columns and
-/// subresources.
-fn removed(released: &Value, today: &Value) -> Vec<String> {
-    let (before, now) = (&released["spec"], &today["spec"]);
+/// Returns the breaking changes between two CRDs.
+///
+/// Compares the resource's names, and the schema, printer columns and subresources of every served version.
+fn removed(released: &Value, current: &Value) -> Vec<String> {
+    let (before, now) = (&released["spec"], &current["spec"]);
     let mut removed = Vec::new();
     for part in ["group", "scope"] {
         removed.extend(in_part(part, &before[part], &now[part]));
@@ -23,11 +24,11 @@ fn removed(released: &Value, today: &Value) -> Vec<String> {
     }
     for part in ["shortNames", "categories"] {
         let names = |names: &Value| names["names"][part].as_array().cloned().unwrap_or_default();
-        let left = names(now);
+        let remaining = names(now);
         removed.extend(
             names(before)
                 .iter()
-                .filter(|name| !left.contains(name))
+                .filter(|name| !remaining.contains(name))
                 .map(|name| format!("{part}: {name} was removed")),
         );
     }
@@ -43,13 +44,13 @@ fn removed(released: &Value, today: &Value) -> Vec<String> {
     removed
 }
 
-fn in_version(released: &Value, today: &Value) -> Vec<String> {
+fn in_version(released: &Value, current: &Value) -> Vec<String> {
     let schema = |version: &Value| version["schema"]["openAPIV3Schema"].clone();
-    let mut removed = schema::narrower(&schema(released), &schema(today));
-    removed.extend(in_part("subresources", &released["subresources"], &today["subresources"]));
+    let mut removed = schema::narrower(&schema(released), &schema(current));
+    removed.extend(in_part("subresources", &released["subresources"], &current["subresources"]));
     for column in elements(&released["additionalPrinterColumns"]) {
         let name = column["name"].as_str().unwrap_or_default();
-        let Some(now) = elements(&today["additionalPrinterColumns"]).find(|now| now["name"] == name) else {
+        let Some(now) = elements(&current["additionalPrinterColumns"]).find(|now| now["name"] == name) else {
             removed.push(format!("column {name}: removed"));
             continue;
         };
@@ -64,8 +65,8 @@ fn in_version(released: &Value, today: &Value) -> Vec<String> {
     removed
 }
 
-fn in_part(part: &str, released: &Value, today: &Value) -> Vec<String> {
-    let changes = data::changed(released, today);
+fn in_part(part: &str, released: &Value, current: &Value) -> Vec<String> {
+    let changes = data::changed(released, current);
     changes
         .into_iter()
         .filter(|(_, what)| what != "null was removed")
@@ -100,26 +101,26 @@ mod tests {
 
     #[test]
     fn additions_are_no_finding() {
-        let mut today = definition();
-        today["spec"]["names"]["shortNames"] = json!(["room", "chat"]);
-        today["spec"]["names"]["categories"] = json!(["all"]);
-        let mut next = today["spec"]["versions"][0].clone();
+        let mut current = definition();
+        current["spec"]["names"]["shortNames"] = json!(["room", "chat"]);
+        current["spec"]["names"]["categories"] = json!(["all"]);
+        let mut next = current["spec"]["versions"][0].clone();
         next["name"] = json!("v1beta1");
         next["subresources"]["scale"]["labelSelectorPath"] = json!(".status.selector");
-        today["spec"]["versions"] = json!([next, today["spec"]["versions"][0]]);
-        assert_eq!(removed(&definition(), &today), [""; 0]);
+        current["spec"]["versions"] = json!([next, current["spec"]["versions"][0]]);
+        assert_eq!(removed(&definition(), &current), [""; 0]);
     }
 
     #[test]
     fn removed_names_paths_and_columns_are_found() {
-        let mut today = definition();
-        today["spec"]["names"]["shortNames"] = json!(["room"]);
-        let version = &mut today["spec"]["versions"][0];
+        let mut current = definition();
+        current["spec"]["names"]["shortNames"] = json!(["room"]);
+        let version = &mut current["spec"]["versions"][0];
         version["schema"]["openAPIV3Schema"]["properties"] = json!({});
         version["subresources"] = json!({"scale": {"specReplicasPath": ".spec.nodes"}});
         version["additionalPrinterColumns"][0]["priority"] = json!(1);
         assert_eq!(
-            removed(&definition(), &today),
+            removed(&definition(), &current),
             [
                 "shortNames: \"chat\" was removed",
                 "v1alpha1 spec: the field was removed",
@@ -128,7 +129,7 @@ mod tests {
                 "v1alpha1 column Ready: only shown with --output wide now",
             ]
         );
-        today["spec"]["versions"][0]["served"] = json!(false);
-        assert_eq!(removed(&definition(), &today)[1..], ["v1alpha1: the version is no longer served"]);
+        current["spec"]["versions"][0]["served"] = json!(false);
+        assert_eq!(removed(&definition(), &current)[1..], ["v1alpha1: the version is no longer served"]);
     }
 }

@@ -4,32 +4,32 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-/// Compares the defaults in a YAML file with those of each release. Keys and values must be the
-/// same.
-pub fn check_defaults(sample: &str, today: &str) {
-    crate::check(sample, today, |released, today| {
-        let changes = changed(&yaml(released), &yaml(today));
+/// Asserts that the default values in a YAML document are unchanged since every release. New keys are
+/// allowed.
+pub fn check_defaults(sample: &str, current: &str) {
+    crate::check(sample, current, |released, current| {
+        let changes = changed(&yaml(released), &yaml(current));
         changes.into_iter().map(|(path, what)| format!("{path}: {what}")).collect()
     });
 }
 
-/// Parses YAML.
+/// Parses a YAML document into a JSON value.
 ///
 /// # Panics
 ///
-/// If the text is not valid.
+/// Panics if `text` is not valid YAML.
 pub fn yaml(text: &str) -> Value {
     serde_yaml::from_str(text).unwrap_or_else(|error| panic!("{error}:\n{text}"))
 }
 
-/// Returns all values that have no keys or elements, with their paths.
+/// Returns the leaves of a JSON value (scalars, empty objects and empty arrays) with their paths.
 pub fn leaves(value: &Value) -> Vec<(String, &Value)> {
     let mut leaves = Vec::new();
     visit("", value, None, &mut |path, value, _| leaves.push((path.to_owned(), value)));
     leaves
 }
 
-/// Removes the indexes of list elements from a path: `ports[].name`.
+/// Removes the array indexes from a path. For example, `ports[0].name` becomes `ports[].name`.
 pub fn without_indexes(path: &str) -> String {
     path.split('[').enumerate().fold(String::new(), |path, (at, part)| {
         if at == 0 {
@@ -40,11 +40,12 @@ pub fn without_indexes(path: &str) -> String {
     })
 }
 
-/// Returns every value of `released` that is missing or different in `today`, with its path and a
-/// description of the change. Additional keys are not a change.
-pub fn changed(released: &Value, today: &Value) -> Vec<(String, String)> {
+/// Returns the path and a description of each value in `released` that is missing or different in `current`.
+///
+/// Keys that exist only in `current` are ignored.
+pub fn changed(released: &Value, current: &Value) -> Vec<(String, String)> {
     let mut changes = Vec::new();
-    visit("", released, Some(today), &mut |path, before, now| match now {
+    visit("", released, Some(current), &mut |path, before, now| match now {
         Some(now) if before == now => {}
         Some(now) => changes.push((path.to_owned(), format!("{before} changed to {now}"))),
         None => changes.push((path.to_owned(), format!("{before} was removed"))),
@@ -52,9 +53,10 @@ pub fn changed(released: &Value, today: &Value) -> Vec<(String, String)> {
     changes
 }
 
-/// Returns the keys of a response that are missing today or have another type. Only the first
-/// element of each list is compared.
-pub fn missing_keys(released: &Value, today: &Value) -> Vec<String> {
+/// Returns a message for each key in `released` that is missing or has a different type in `current`.
+///
+/// Only the first element of each array is compared.
+pub fn missing_keys(released: &Value, current: &Value) -> Vec<String> {
     let mut missing = Vec::new();
     let mut compare = |path: &str, before: &Value, now: Option<&Value>| match now {
         None => missing.push(format!("{path}: the key was removed")),
@@ -63,28 +65,32 @@ pub fn missing_keys(released: &Value, today: &Value) -> Vec<String> {
         }
         Some(_) => {}
     };
-    visit("", &first_elements(released), Some(&first_elements(today)), &mut compare);
+    visit("", &first_elements(released), Some(&first_elements(current)), &mut compare);
     missing
 }
 
-/// Returns the values of a configuration file that its reader ignores or changes. `read` is the
-/// parsed configuration, serialized again. A value may appear there under another key, if the
-/// reader accepts the old key as an alias.
-pub fn unread(file: &Value, read: &Value) -> Vec<String> {
+/// Returns a message for each value in a configuration file that the parser ignored or changed.
+///
+/// `parsed` is the result of parsing `file` and serializing it again. A value may appear there under a new
+/// key, because the parser may accept the old key as an alias.
+pub fn unread(file: &Value, parsed: &Value) -> Vec<String> {
     let known: BTreeSet<_> = leaves(file).into_iter().map(|(path, _)| path).collect();
-    let mut renamed: Vec<_> =
-        leaves(read).into_iter().filter(|(path, _)| !known.contains(path)).map(|(_, value)| value).collect();
-    let mut unread = Vec::new();
-    visit("", file, Some(read), &mut |path, value, now| {
+    let mut renamed: Vec<_> = leaves(parsed)
+        .into_iter()
+        .filter(|(path, _)| !known.contains(path))
+        .map(|(_, value)| value)
+        .collect();
+    let mut lost = Vec::new();
+    visit("", file, Some(parsed), &mut |path, value, now| {
         if now.unwrap_or(&Value::Null) == value {
             return;
         }
         match renamed.iter().position(|&renamed| renamed == value) {
             Some(at) if now.is_none() => drop(renamed.swap_remove(at)),
-            _ => unread.push(format!("{path}: {value} is read as {}", now.unwrap_or(&Value::Null))),
+            _ => lost.push(format!("{path}: {value} is read as {}", now.unwrap_or(&Value::Null))),
         }
     });
-    unread
+    lost
 }
 
 pub(crate) fn type_name(value: &Value) -> &'static str {
@@ -99,34 +105,33 @@ pub(crate) fn type_name(value: &Value) -> &'static str {
     }
 }
 
-/// Calls `each` for every value that has no keys or elements, with its path and the value that
-/// `other` has there.
+/// Calls `callback` for each leaf of `value`, with the leaf's path and the value at the same path in `other`.
 fn visit<'a>(
     path: &str,
     value: &'a Value,
     other: Option<&'a Value>,
-    each: &mut impl FnMut(&str, &'a Value, Option<&'a Value>),
+    callback: &mut impl FnMut(&str, &'a Value, Option<&'a Value>),
 ) {
     match value {
         Value::Object(fields) if !fields.is_empty() => {
             for (name, field) in fields {
                 let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-                visit(&path, field, other.and_then(|other| other.get(name)), each);
+                visit(&path, field, other.and_then(|other| other.get(name)), callback);
             }
         }
         Value::Array(elements) if !elements.is_empty() => {
             for (at, element) in elements.iter().enumerate() {
-                visit(&format!("{path}[{at}]"), element, other.and_then(|other| other.get(at)), each);
+                visit(&format!("{path}[{at}]"), element, other.and_then(|other| other.get(at)), callback);
             }
         }
-        // Empty objects and lists have nothing that could be missing.
+        // An empty object or array matches any value of the same type, since it has no contents to lose.
         Value::Object(_) if other.is_some_and(Value::is_object) => {}
         Value::Array(_) if other.is_some_and(Value::is_array) => {}
-        _ => each(path, value, other),
+        _ => callback(path, value, other),
     }
 }
 
-/// Returns the value with at most one element in each list.
+/// Returns a copy of `value` in which every array is truncated to its first element.
 fn first_elements(value: &Value) -> Value {
     match value {
         Value::Array(elements) => elements.iter().take(1).map(first_elements).collect(),
@@ -160,11 +165,12 @@ mod tests {
     #[test]
     fn missing_keys_and_changed_types_are_found() {
         let released = json!({"shards": [{"shard": 0}, {"shard": 1}], "state": "Serving", "users": 3});
-        let today = json!({"state": "ReadOnly", "users": 0, "new": true, "shards": [{"shard": 7, "lag": 0}]});
-        assert!(missing_keys(&released, &today).is_empty());
-        let today = json!({"state": "Serving", "users": "3", "shards": [{"number": 0}]});
+        let current =
+            json!({"state": "ReadOnly", "users": 0, "new": true, "shards": [{"shard": 7, "lag": 0}]});
+        assert!(missing_keys(&released, &current).is_empty());
+        let current = json!({"state": "Serving", "users": "3", "shards": [{"number": 0}]});
         assert_eq!(
-            missing_keys(&released, &today),
+            missing_keys(&released, &current),
             ["shards[0].shard: the key was removed", "users: integer changed to string"]
         );
     }

@@ -1,8 +1,7 @@
-//! Compatibility tests: compares today's interfaces with samples of those that each release
-//! offered.
+//! Compatibility tests that compare the current interfaces with samples recorded for each release.
 //!
-//! A comparison reports everything that was removed, or that accepts less than before. Additions
-//! are never reported. `README.md` describes how a release adds its samples.
+//! A comparison reports everything that was removed or has become more restrictive. Additions are never
+//! reported. `README.md` describes how to record the samples of a new release.
 
 #![allow(unexpected_cfgs, reason = "released files name features of `contract`; only a crate can allow that")]
 
@@ -21,22 +20,21 @@ use std::{
 
 use serde::Deserialize;
 
-/// Environment variable that makes [`Release::check`] write the missing samples of the current
-/// version.
+/// Environment variable that makes [`Release::check`] record the missing samples of the current version.
 const WRITE: &str = "WRITE_RELEASED";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// File with the findings that were reviewed and are compatible, each with the reason.
+/// Name of the allowlist file. It lists reported differences that were reviewed and found to be compatible.
 const ACCEPTED: &str = "accepted.yaml";
 
-/// The samples of one release, in a folder that is named after its version.
+/// A released version and the directory with the recorded samples of its interfaces.
 pub struct Release {
     pub version: String,
     folder: PathBuf,
 }
 
-/// A finding that a comparison cannot evaluate, and that was reviewed by hand.
+/// An allowlist entry: a reported difference from a release that was reviewed and found to be compatible.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Accepted {
@@ -46,57 +44,64 @@ struct Accepted {
     _reason: String,
 }
 
-/// Compares today's interface with the sample of each release that has one.
+/// Asserts that an interface is backward compatible with every release that has the file `sample`.
+///
+/// `compare` receives the released text and the `current` text, and returns the incompatibilities.
 ///
 /// # Panics
 ///
-/// If anything was removed or accepts less. The message lists all findings.
-pub fn check(sample: &str, today: &str, removed: impl Fn(&str, &str) -> Vec<String>) {
-    let checked = releases().iter().filter(|release| release.check(sample, today, &removed)).count();
+/// Panics with a list of the incompatibilities if there are any, or if no release has the sample.
+pub fn check(sample: &str, current: &str, compare: impl Fn(&str, &str) -> Vec<String>) {
+    let checked = releases().iter().filter(|release| release.check(sample, current, &compare)).count();
     assert!(checked > 0, "no release has a sample {sample}: run the test with {WRITE}=1 to write it");
 }
 
-/// Returns every release that has samples.
+/// Returns all releases that have recorded samples.
 pub fn releases() -> Vec<Release> {
     let root = root();
     if is_writing() {
         fs::create_dir_all(root.join(VERSION)).expect("the repository can be written");
     }
-    let folders = fs::read_dir(&root).expect("the samples are in the repository");
-    let mut releases: Vec<_> = folders
-        .map(|entry| entry.expect("the folder can be read"))
+    let entries = fs::read_dir(&root).expect("the samples are in the repository");
+    let mut releases: Vec<_> = entries
+        .map(|entry| entry.expect("the directory can be read"))
         .filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())))
         .filter(|(version, _)| version.starts_with(|first: char| first.is_ascii_digit()))
-        .map(|(version, folder)| Release { version, folder })
+        .map(|(version, path)| Release { version, folder: path })
         .collect();
     releases.sort_by(|one, other| one.version.cmp(&other.version));
     releases
 }
 
 impl Release {
-    /// Like [`check`], for this release only. Returns false if it has no such sample.
-    pub fn check(&self, sample: &str, today: &str, removed: impl Fn(&str, &str) -> Vec<String>) -> bool {
-        self.write(sample, today);
+    /// Asserts that an interface is backward compatible with this release. See [`check`] for the parameters.
+    ///
+    /// Returns `false` if this release does not have the file `sample`.
+    pub fn check(&self, sample: &str, current: &str, compare: impl Fn(&str, &str) -> Vec<String>) -> bool {
+        self.write(sample, current);
         let Some(released) = self.read(sample) else { return false };
         let text = fs::read_to_string(root().join(ACCEPTED)).expect("the list is in the repository");
         let accepted: Vec<Accepted> = serde_yaml::from_str(&text).expect("a list of findings");
-        let losses = not_accepted(removed(&released, today), sample, &accepted);
+        let findings = not_accepted(compare(&released, current), sample, &accepted);
         assert!(
-            losses.is_empty(),
+            findings.is_empty(),
             "\nThis is not compatible with version {} ({sample}):\n\n  {}\n\n\
              Restore it, or accept the old name as an alias of the new one. If everything that worked still works, add \
              the finding with its reason to dev/released/{ACCEPTED}.\n",
             self.version,
-            losses.join("\n  "),
+            findings.join("\n  "),
         );
         true
     }
 
-    /// Writes a sample if writing is enabled, and this release is the current version and lacks it.
+    /// Records `text` as the sample file `sample`, unless the file already exists.
+    ///
+    /// Does nothing unless `WRITE_RELEASED` is set and this release is the current version.
     pub fn write(&self, sample: &str, text: &str) {
         let file = self.folder.join(sample);
         if is_writing() && self.version == VERSION && !file.exists() {
-            fs::create_dir_all(file.parent().expect("it is in the folder")).expect("a folder");
+            fs::create_dir_all(file.parent().expect("a sample has a parent directory"))
+                .expect("the directory can be created");
             fs::write(file, text).expect("it can be written");
         }
     }
@@ -105,15 +110,15 @@ impl Release {
         fs::read_to_string(self.folder.join(sample)).ok()
     }
 
-    /// Returns the names and texts of the samples in a folder, sorted by name.
-    pub fn samples(&self, folder: &str) -> Vec<(String, String)> {
-        let Ok(entries) = fs::read_dir(self.folder.join(folder)) else { return Vec::new() };
+    /// Returns the name and contents of each sample file in `subdirectory`, sorted by name.
+    pub fn samples(&self, subdirectory: &str) -> Vec<(String, String)> {
+        let Ok(entries) = fs::read_dir(self.folder.join(subdirectory)) else { return Vec::new() };
         let names: BTreeSet<_> =
             entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
         names
             .into_iter()
             .map(|name| {
-                let text = self.read(&format!("{folder}/{name}")).expect("a sample can be read");
+                let text = self.read(&format!("{subdirectory}/{name}")).expect("a sample can be read");
                 (name, text)
             })
             .collect()

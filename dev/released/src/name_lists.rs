@@ -1,24 +1,25 @@
-//! Compares lists of names, one per line: metrics, conditions, labels, tokens of the chat protocol.
+//! Compares lists with one name per line, such as metrics, conditions, labels and IRC protocol tokens.
 
 use std::collections::BTreeSet;
 
-/// Returns the lines that were removed.
-pub fn removed(released: &str, today: &str) -> Vec<String> {
-    let left: BTreeSet<_> = today.lines().collect();
-    released.lines().filter(|line| !left.contains(line)).map(|line| format!("{line}: removed")).collect()
+/// Returns a message for each line of `released` that is missing from `current`.
+pub fn removed(released: &str, current: &str) -> Vec<String> {
+    let remaining: BTreeSet<_> = current.lines().collect();
+    released.lines().filter(|line| !remaining.contains(line)).map(|line| format!("{line}: removed")).collect()
 }
 
-/// Returns the lines `NAME` or `NAME=VALUE` whose name was removed, or whose value is narrower: a
-/// lower number, or a missing character.
-pub fn narrower(released: &str, today: &str) -> Vec<String> {
+/// Compares two lists of `NAME` or `NAME=VALUE` lines, and returns a message for each breaking change.
+///
+/// A change is breaking if a name was removed, or if its value lost a character or contains a lower number.
+pub fn narrower(released: &str, current: &str) -> Vec<String> {
     let split = |line: &'_ str| -> (String, String) {
         let (name, value) = line.split_once('=').unwrap_or((line, ""));
         (name.to_owned(), value.to_owned())
     };
-    let today: Vec<_> = today.lines().map(split).collect();
+    let current: Vec<_> = current.lines().map(split).collect();
     let mut findings = Vec::new();
     for (name, before) in released.lines().map(split) {
-        match today.iter().find(|(now, _)| *now == name) {
+        match current.iter().find(|(now, _)| *now == name) {
             None => findings.push(format!("{name}: removed")),
             Some((_, now)) if !holds(now, &before) => {
                 findings.push(format!("{name}: {before} changed to {now}"));
@@ -29,8 +30,10 @@ pub fn narrower(released: &str, today: &str) -> Vec<String> {
     findings
 }
 
-/// Lists the metrics in a Prometheus text: one line for each metric with its type, and one for each
-/// series without its value. Buckets of histograms are omitted, since their bounds may change.
+/// Returns the metric names in a Prometheus text exposition, one per line.
+///
+/// Each metric is listed with its type, and each series with its labels. Histogram buckets are omitted,
+/// because their bounds may change.
 pub fn metrics(text: &str) -> String {
     let series =
         |line: &str| Some(line.rsplit_once(' ')?.0.to_owned()).filter(|series| !series.contains("le=\""));
@@ -44,21 +47,24 @@ pub fn metrics(text: &str) -> String {
     names.into_iter().map(|name| name + "\n").collect()
 }
 
-/// Returns the string literals of a source file, without those in its tests. Literals with escapes
-/// are not supported.
+/// Returns the string literals in Rust source code, skipping comment lines and tests.
+///
+/// Literals that contain escapes are not supported.
 pub fn literals(source: &str) -> impl Iterator<Item = &str> {
     let code = source.split("#[cfg(test)]").next().unwrap_or_default();
     let lines = code.lines().filter(|line| !line.trim_start().starts_with("//"));
     lines.flat_map(|line| line.split('"').skip(1).step_by(2))
 }
 
-/// Whether `now` has every character of `before` in the same order, and no lower numbers.
-fn holds(now: &str, before: &str) -> bool {
-    let mut left = pieces(now).into_iter();
-    pieces(before).into_iter().all(|wanted| {
-        left.any(|piece| match (wanted, piece) {
+/// Returns whether `current` contains all characters of `released` in the same order.
+///
+/// A run of digits is compared as a number, which may be higher in `current`.
+fn holds(current: &str, released: &str) -> bool {
+    let mut remaining = pieces(current).into_iter();
+    pieces(released).into_iter().all(|wanted| {
+        remaining.any(|token| match (wanted, token) {
             (Piece::Number(wanted), Piece::Number(number)) => number >= wanted,
-            (wanted, piece) => wanted == piece,
+            (wanted, token) => wanted == token,
         })
     })
 }
@@ -70,17 +76,17 @@ enum Piece {
 }
 
 fn pieces(text: &str) -> Vec<Piece> {
-    let mut pieces = Vec::new();
+    let mut tokens = Vec::new();
     for character in text.chars() {
-        match (character.to_digit(10).map(u64::from), pieces.last_mut()) {
+        match (character.to_digit(10).map(u64::from), tokens.last_mut()) {
             (Some(digit), Some(Piece::Number(number))) => {
                 *number = number.saturating_mul(10).saturating_add(digit);
             }
-            (Some(digit), _) => pieces.push(Piece::Number(digit)),
-            (None, _) => pieces.push(Piece::Other(character)),
+            (Some(digit), _) => tokens.push(Piece::Number(digit)),
+            (None, _) => tokens.push(Piece::Other(character)),
         }
     }
-    pieces
+    tokens
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! Parsers of earlier versions, to check that their programs can read what is written today.
+//! The parsers of earlier releases, used to check that their binaries can read what the current version
+//! writes.
 //!
-//! They use the types of each release without changes, so they refuse what the released programs
-//! refuse: unknown keys and unknown values.
+//! The parsers use unmodified copies of each release's types. They therefore reject the same unknown keys and
+//! values as the released binaries.
 
 use serde::de::DeserializeOwned;
 
@@ -21,16 +22,16 @@ mod v0_3_0;
 #[allow(warnings, clippy::all, reason = "a released file is never changed")]
 mod v0_4_0;
 
-/// Parsers of one version's node and operator. The errors are those that the programs report.
+/// The parsers of one release's chat node and operator. They return the same errors as the released binaries.
 pub struct Programs {
     pub version: &'static str,
-    /// Parses the node's configuration file.
+    /// Parses a chat node's YAML configuration file.
     pub read_config: fn(&str) -> Result<(), String>,
-    /// Parses a node's status, as the operator does.
+    /// Parses a chat node's JSON status response, as the operator does.
     pub read_status: fn(&str) -> Result<(), String>,
 }
 
-/// The parsers of every release that has samples, oldest first.
+/// The parsers of all releases, oldest first.
 pub const PROGRAMS: &[Programs] = &[
     Programs {
         version: "0.1.0",
@@ -54,22 +55,23 @@ pub const PROGRAMS: &[Programs] = &[
     },
 ];
 
-/// The parsers of a release and of all later ones: earlier programs do not know everything that its rooms
-/// can ask for.
+/// Returns the parsers of release `version` and of all later releases.
+///
+/// Earlier releases are skipped because they may not support all of that version's settings.
 pub fn programs_since(version: &str) -> impl Iterator<Item = &'static Programs> {
-    PROGRAMS.iter().skip_while(move |programs| programs.version != version)
+    PROGRAMS.iter().skip_while(move |parsers| parsers.version != version)
 }
 
-/// Returns the serialized names of all variants of an enum without data.
+/// Returns the serialized variant names of a fieldless enum.
 ///
 /// # Panics
 ///
-/// If the type is not such an enum.
+/// Panics if `T` is not a fieldless enum.
 pub fn variant_names<T: DeserializeOwned>() -> Vec<String> {
     // The error for an unknown variant lists all variants.
-    let refused = serde_json::from_str::<T>("\"?\"").err().expect("no variant has this name").to_string();
-    let names: Vec<_> = refused.split('`').skip(3).step_by(2).map(str::to_owned).collect();
-    assert!(!names.is_empty(), "no variants in: {refused}");
+    let error = serde_json::from_str::<T>("\"?\"").err().expect("no variant has this name").to_string();
+    let names: Vec<_> = error.split('`').skip(3).step_by(2).map(str::to_owned).collect();
+    assert!(!names.is_empty(), "no variants in: {error}");
     names
 }
 
@@ -92,17 +94,18 @@ mod tests {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../chat-node/contract/src");
         for release in crate::releases() {
             for source in fs::read_dir(&sources).expect("the contract is there") {
-                let source = source.expect("the folder can be read");
+                let source = source.expect("the directory can be read");
                 let text = fs::read_to_string(source.path()).expect("a source can be read");
-                // The sample has no tests, and is a module of this crate.
+                // Strip the tests and rewrite the paths, because the copy is compiled as a module of this
+                // crate.
                 let text =
                     text.split("\n#[cfg(test)]").next().unwrap_or_default().replace("crate::", "super::");
                 release.write(&format!("contract/{}", source.file_name().display()), &text);
             }
             let version = &release.version;
             assert!(
-                PROGRAMS.iter().any(|programs| programs.version == version),
-                "add version {version} to PROGRAMS in dev/released/src/programs.rs"
+                PROGRAMS.iter().any(|parsers| parsers.version == version),
+                "add version {version} to RELEASE_PARSERS in dev/released/src/parsers.rs"
             );
         }
     }

@@ -1,5 +1,7 @@
-//! Compares JSON schemas: those of CustomResourceDefinitions, and `values.schema.json` of charts.
-//! Reports everything that an earlier schema accepted and today's refuses.
+//! Compares the JSON schemas of CustomResourceDefinitions and Helm charts (`values.schema.json`) with those
+//! of earlier releases.
+//!
+//! Reports everything that an earlier schema accepted and the current schema rejects.
 
 use std::collections::BTreeSet;
 
@@ -7,26 +9,34 @@ use serde_json::{Map, Value};
 
 use crate::data;
 
-/// Keywords whose higher values refuse more. For lengths and counts, a missing one means 0.
+/// JSON Schema keywords that set a lower bound, so raising them is a breaking change. A missing length or
+/// count bound defaults to 0.
 const LOWER_BOUNDS: [&str; 5] = ["minimum", "exclusiveMinimum", "minLength", "minItems", "minProperties"];
-/// Keywords whose lower values refuse more.
+/// JSON Schema keywords that set an upper bound, so lowering them is a breaking change.
 const UPPER_BOUNDS: [&str; 5] = ["maximum", "exclusiveMaximum", "maxLength", "maxItems", "maxProperties"];
-/// Keywords whose changes may refuse more.
+/// JSON Schema keywords for which any new or changed value may reject previously valid input.
 const CONSTRAINTS: [&str; 8] =
     ["pattern", "format", "multipleOf", "uniqueItems", "not", "allOf", "anyOf", "oneOf"];
-/// Keywords that determine how server-side apply merges existing lists.
+/// Schema keywords that control how server-side apply merges lists and maps.
 const MERGING: [&str; 3] = ["x-kubernetes-list-type", "x-kubernetes-list-map-keys", "x-kubernetes-map-type"];
 
-/// Compares a schema with that of each release.
-pub fn check(sample: &str, today: &Value) {
-    check_with(sample, today, narrower);
+/// Asserts that a JSON schema is backward compatible with the file `sample` of every release.
+pub fn check(sample: &str, current: &Value) {
+    check_with(sample, current, narrower);
 }
 
-/// The samples omit descriptions, which are most of the text and may change.
-pub(crate) fn check_with(sample: &str, today: &Value, removed: impl Fn(&Value, &Value) -> Vec<String>) {
-    let text = serde_yaml::to_string(&without_descriptions(today)).expect("plain data");
+/// Like [`check`], but uses `find_changes` to find the breaking changes.
+///
+/// Descriptions are omitted from recorded samples, because they make up most of the text and may change
+/// freely.
+pub(crate) fn check_with(
+    sample: &str,
+    current: &Value,
+    find_changes: impl Fn(&Value, &Value) -> Vec<String>,
+) {
+    let text = serde_yaml::to_string(&without_descriptions(current)).expect("plain data");
     crate::check(sample, &text, |released, _| {
-        removed(&serde_yaml::from_str(released).expect("a sample of a schema"), today)
+        find_changes(&serde_yaml::from_str(released).expect("a sample of a schema"), current)
     });
 }
 
@@ -34,7 +44,7 @@ fn without_descriptions(value: &Value) -> Value {
     match value {
         Value::Object(fields) => fields
             .iter()
-            // A field named `description` has a schema instead of a text.
+            // Keep properties that are named `description`. Their value is a schema rather than a string.
             .filter(|(name, value)| *name != "description" || !value.is_string())
             .map(|(name, value)| (name.clone(), without_descriptions(value)))
             .collect(),
@@ -43,18 +53,20 @@ fn without_descriptions(value: &Value) -> Value {
     }
 }
 
-/// Returns everything that `today` refuses, drops or defaults differently than `released`, with its
-/// path.
-pub(crate) fn narrower(released: &Value, today: &Value) -> Vec<String> {
+/// Returns the breaking changes between two JSON schemas, each prefixed with its path.
+///
+/// A change is breaking if `current` rejects a value that `released` accepted, drops a field, or changes a
+/// default.
+pub(crate) fn narrower(released: &Value, current: &Value) -> Vec<String> {
     let mut findings = Findings::default();
-    compare(&At::default(), released, today, &mut findings);
+    compare(&At::default(), released, current, &mut findings);
     findings.0
 }
 
 #[derive(Default)]
 struct Findings(Vec<String>);
 
-/// A path such as `spec.chat.channels[].name`.
+/// The path of a field in a schema, such as `spec.chat.channels[].name`.
 #[derive(Clone, Default)]
 struct At(String);
 
@@ -63,8 +75,8 @@ impl At {
         if self.0.is_empty() { Self(name.to_owned()) } else { Self(format!("{}.{name}", self.0)) }
     }
 
-    fn inner(&self, mark: &str) -> Self {
-        Self(format!("{}{mark}", self.0))
+    fn inner(&self, suffix: &str) -> Self {
+        Self(format!("{}{suffix}", self.0))
     }
 }
 
@@ -75,21 +87,21 @@ impl Findings {
     }
 }
 
-fn compare(at: &At, released: &Value, today: &Value, findings: &mut Findings) {
-    types(at, released, today, findings);
-    values(at, released, today, findings);
-    bounds(at, released, today, findings);
-    constraints(at, released, today, findings);
-    default(at, released, today, findings);
-    properties(at, released, today, findings);
-    further_keys(at, released, today, findings);
-    if let Some(items) = today.get("items") {
+fn compare(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
+    types(at, released, current, findings);
+    values(at, released, current, findings);
+    bounds(at, released, current, findings);
+    constraints(at, released, current, findings);
+    default(at, released, current, findings);
+    properties(at, released, current, findings);
+    further_keys(at, released, current, findings);
+    if let Some(items) = current.get("items") {
         compare(&at.inner("[]"), released.get("items").unwrap_or(&Value::Null), items, findings);
     }
 }
 
-fn types(at: &At, released: &Value, today: &Value, findings: &mut Findings) {
-    let Some(allowed) = types_of(today) else { return };
+fn types(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
+    let Some(allowed) = types_of(current) else { return };
     let Some(before) = types_of(released) else {
         findings.add(at, format!("any type was accepted, now only {}", listed(&allowed)));
         return;
@@ -103,7 +115,7 @@ fn types(at: &At, released: &Value, today: &Value, findings: &mut Findings) {
     }
 }
 
-/// Returns the types that a value may have; `None` for any.
+/// Returns the JSON types that `schema` allows, or `None` if it allows any type.
 fn types_of(schema: &Value) -> Option<BTreeSet<&str>> {
     let mut types: BTreeSet<&str> = if schema["x-kubernetes-int-or-string"] == true {
         ["integer", "string"].into()
@@ -121,27 +133,27 @@ fn types_of(schema: &Value) -> Option<BTreeSet<&str>> {
     Some(types)
 }
 
-fn values(at: &At, released: &Value, today: &Value, findings: &mut Findings) {
-    let Some(allowed) = today["enum"].as_array() else { return };
+fn values(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
+    let Some(allowed) = current["enum"].as_array() else { return };
     match released["enum"].as_array() {
         Some(before) => {
             for removed in before.iter().filter(|value| !allowed.contains(value)) {
                 findings.add(at, format!("value {removed} was removed"));
             }
         }
-        None => findings.add(at, format!("any value was accepted, now only {}", today["enum"])),
+        None => findings.add(at, format!("any value was accepted, now only {}", current["enum"])),
     }
 }
 
-fn bounds(at: &At, released: &Value, today: &Value, findings: &mut Findings) {
+fn bounds(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
     for (names, is_upper) in [(LOWER_BOUNDS, false), (UPPER_BOUNDS, true)] {
         for name in names {
-            let (before, now) = (&released[name], &today[name]);
+            let (before, now) = (&released[name], &current[name]);
             let Some(bound) = now.as_f64() else { continue };
             let is_narrower = match before.as_f64() {
                 Some(before) if is_upper => bound < before,
                 Some(before) => bound > before,
-                // A length or count is never below 0.
+                // A new bound is breaking, except for a minimum length or count of 0.
                 None => is_upper || bound > 0.0 || name.ends_with("imum"),
             };
             if is_narrower {
@@ -151,25 +163,26 @@ fn bounds(at: &At, released: &Value, today: &Value, findings: &mut Findings) {
     }
 }
 
-fn constraints(at: &At, released: &Value, today: &Value, findings: &mut Findings) {
+fn constraints(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
     for name in CONSTRAINTS {
-        let (before, now) = (&released[name], &today[name]);
+        let (before, now) = (&released[name], &current[name]);
         if !matches!(now, Value::Null | Value::Bool(false)) && before != now {
             findings.add(at, changed(name, before, now));
         }
     }
     for name in MERGING {
-        if released[name] != today[name] {
-            findings.add(at, changed(name, &released[name], &today[name]));
+        if released[name] != current[name] {
+            findings.add(at, changed(name, &released[name], &current[name]));
         }
     }
     let known: BTreeSet<_> = rules(released).map(|(rule, _)| rule).collect();
-    for (rule, message) in rules(today).filter(|(rule, _)| !known.contains(rule)) {
+    for (rule, message) in rules(current).filter(|(rule, _)| !known.contains(rule)) {
         findings.add(at, format!("new validation rule: {rule} ({message})"));
     }
 }
 
-/// Returns the CEL rules without line breaks, and their messages.
+/// Returns the CEL validation rules of `schema` as (rule, message) pairs, with each rule's whitespace
+/// normalized.
 fn rules(schema: &Value) -> impl Iterator<Item = (String, &str)> {
     schema["x-kubernetes-validations"].as_array().into_iter().flatten().map(|rule| {
         let text = rule["rule"].as_str().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
@@ -177,8 +190,8 @@ fn rules(schema: &Value) -> impl Iterator<Item = (String, &str)> {
     })
 }
 
-fn default(at: &At, released: &Value, today: &Value, findings: &mut Findings) {
-    match (released.get("default"), today.get("default")) {
+fn default(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
+    match (released.get("default"), current.get("default")) {
         (Some(before), Some(now)) => {
             findings.0.extend(data::changed(before, now).into_iter().map(|(path, what)| {
                 format!("{}: default {what}", if path.is_empty() { at.clone() } else { at.field(&path) }.0)
@@ -189,14 +202,14 @@ fn default(at: &At, released: &Value, today: &Value, findings: &mut Findings) {
     }
 }
 
-fn properties(at: &At, released: &Value, today: &Value, findings: &mut Findings) {
+fn properties(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
     let none = Map::new();
     let fields = |schema: &'_ Value| schema["properties"].as_object().cloned().unwrap_or_default();
-    let (before, now) = (fields(released), fields(today));
+    let (before, now) = (fields(released), fields(current));
     let before = if before.is_empty() { &none } else { &before };
     for (name, schema) in before {
         match now.get(name) {
-            Some(today) => compare(&at.field(name), schema, today, findings),
+            Some(current) => compare(&at.field(name), schema, current, findings),
             None => findings.add(&at.field(name), "the field was removed"),
         }
     }
@@ -204,17 +217,17 @@ fn properties(at: &At, released: &Value, today: &Value, findings: &mut Findings)
         let names = schema["required"].as_array().into_iter().flatten();
         names.filter_map(|name| name.as_str().map(str::to_owned)).collect()
     };
-    for name in required(today).difference(&required(released)) {
+    for name in required(current).difference(&required(released)) {
         if now.get(name).and_then(|field| field.get("default")).is_none() {
             findings.add(&at.field(name), "required now, without a default");
         }
     }
 }
 
-/// Compares the rules for keys that have no schema of their own.
-fn further_keys(at: &At, released: &Value, today: &Value, findings: &mut Findings) {
+/// Compares how two schemas treat keys that are not listed in `properties`.
+fn further_keys(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
     const PRESERVES_UNKNOWN: &str = "x-kubernetes-preserve-unknown-fields";
-    let (before, now) = (&released["additionalProperties"], &today["additionalProperties"]);
+    let (before, now) = (&released["additionalProperties"], &current["additionalProperties"]);
     match (before, now) {
         (Value::Object(_), Value::Object(_)) => compare(&at.inner("{}"), before, now, findings),
         (Value::Object(_) | Value::Bool(true), Value::Null | Value::Bool(false))
@@ -223,7 +236,7 @@ fn further_keys(at: &At, released: &Value, today: &Value, findings: &mut Finding
         }
         _ => {}
     }
-    if released[PRESERVES_UNKNOWN] == true && today[PRESERVES_UNKNOWN] != true {
+    if released[PRESERVES_UNKNOWN] == true && current[PRESERVES_UNKNOWN] != true {
         findings.add(at, "unknown fields were preserved, now they are dropped");
     }
 }

@@ -2,15 +2,16 @@ use serde_json::{Value, json};
 
 use super::narrower;
 
-/// Returns the findings when one part of a schema changes.
-fn found(released: Value, today: Value) -> Vec<String> {
+/// Returns the breaking changes reported when the schema of the field `spec.a` changes from `released` to
+/// `current`.
+fn found(released: Value, current: Value) -> Vec<String> {
     let whole = |part| json!({"type": "object", "properties": {"spec": {"type": "object", "properties": {"a": part}}}});
-    narrower(&whole(released), &whole(today))
+    narrower(&whole(released), &whole(current))
 }
 
 #[test]
 fn schemas_that_accept_as_much_are_compatible() {
-    for (released, today) in [
+    for (released, current) in [
         (json!({"type": "integer"}), json!({"type": "number", "description": "another text"})),
         (json!({"type": "string"}), json!({"x-kubernetes-int-or-string": true})),
         (json!({"type": "string"}), json!({"type": ["string", "null"]})),
@@ -34,13 +35,13 @@ fn schemas_that_accept_as_much_are_compatible() {
         ),
         (json!({"type": "object"}), json!({"type": "object", "properties": {"new": {"type": "string"}}})),
     ] {
-        assert_eq!(found(released.clone(), today.clone()), [""; 0], "{released} {today}");
+        assert_eq!(found(released.clone(), current.clone()), [""; 0], "{released} {current}");
     }
 }
 
 #[test]
 fn narrower_schemas_are_reported_with_their_path() {
-    for (released, today, finding) in [
+    for (released, current, finding) in [
         (
             json!({"type": "string"}),
             json!({"type": "integer"}),
@@ -92,9 +93,9 @@ fn narrower_schemas_are_reported_with_their_path() {
         ),
     ] {
         assert_eq!(
-            found(released.clone(), today.clone()),
+            found(released.clone(), current.clone()),
             [format!("spec.a{finding}")],
-            "{released} {today}"
+            "{released} {current}"
         );
     }
 }

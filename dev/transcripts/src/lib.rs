@@ -1,53 +1,52 @@
-//! Transcripts of conversations between clients and a chat server. The same ones run against the session
-//! layer alone, and against real nodes over the network.
+//! A runner for transcripts, which are scripted conversations between IRC clients and a chat server. The same
+//! transcripts run against the session layer alone, and against real chat nodes over the network.
 //!
-//! The language of transcripts. Each line is one step:
+//! Each line of a transcript is one step:
 //!
 //! ```text
 //! # a comment
 //! alice> JOIN #a            alice sends this line; her first line opens the connection
-//! alice< :irc.test 366 …    the next line that alice receives, as a `pattern`
-//! alice<~ …                 the same, in any order among adjacent steps of this kind
+//! alice< :irc.test 366 …    the next line that alice receives must match this `pattern`
+//! alice<~ …                 like `<`, but adjacent `<~` steps may match in any order
 //! alice< ...                skips lines until the next expectation matches
-//! alice< -                  alice received nothing
+//! alice< -                  alice must have no unread lines
 //! ```
 //!
-//! `\xNN` stands for a byte in lines that are sent, and for a control character in expected lines.
-//! Lines that have not been read at the end are an error. Further steps:
+//! `\xNN` stands for a byte in sent lines, and for a control character in expected lines. A transcript fails
+//! if a client has unread lines at the end. Steps that start with `@` are directives:
 //!
-//! | step | effect |
+//! | directive | effect |
 //! |---|---|
-//! | `@set <setting> <value>` | changes a setting of the server; only at the start |
+//! | `@set <setting> <value>` | changes a server setting; only allowed at the start |
 //! | `@connect <name> [websocket] [tls] [from=<host>] [gateway] [certificate=<number>]` | opens a connection |
-//! | `@register <name> [<capability> …]` | registers with that nick and reads up to the MOTD |
-//! | `@crowd <number>` | registers `crowd<n>` clients with long real names, which stay silent |
-//! | `@times <number> <name> <line>` | sends a line this many times; `{n}` is its number |
-//! | `@disconnect <name>` | breaks the transport |
-//! | `@closed <name> [<WebSocket code>]` | expects that the server closed this connection |
-//! | `@clear [<name> …]` | discards unread lines of these clients, or of all |
-//! | `@wait <seconds>` | advances the time |
-//! | `@hold directory` `@hold channels` | pauses these logs |
-//! | `@release directory` `@release channels` | resumes these logs |
-//! | `@hold searches` `@release searches` | the same for searches |
-//! | `@lineage <number>` | continues the log of every shard under that lineage |
-//! | `@repeat` | commits every entry twice from now on |
-//! | `@refuse <reason>` | refuses the requests that wait in paused logs |
-//! | `@doubt` | reports that their outcome is unknown; they stay there |
+//! | `@register <name> [<capability> …]` | registers with that nick and reads through the end of the MOTD |
+//! | `@crowd <number> [<channel>]` | registers idle clients named `crowd<n>`, with long real names |
+//! | `@times <number> <name> <line>` | sends a line repeatedly; `{n}` is the iteration, starting at 1 |
+//! | `@disconnect <name>` | drops the connection |
+//! | `@closed <name> [<WebSocket code>]` | expects that the server has closed the connection |
+//! | `@clear [<name> …]` | discards the unread lines of these clients, or of all clients |
+//! | `@wait <seconds>` | advances the clock |
+//! | `@hold directory` `@hold channels` | pauses the logs of these shards |
+//! | `@release directory` `@release channels` | resumes the logs of these shards |
+//! | `@hold searches` `@release searches` | pauses or resumes searches |
+//! | `@lineage <number>` | starts a new lineage in every shard's log, as after possible data loss |
+//! | `@repeat` | commits every subsequent entry twice |
+//! | `@refuse <reason>` | rejects the requests that are queued in paused logs |
+//! | `@doubt` | reports an unknown outcome for the queued requests, which stay queued |
 //! | `@read-only <reason>` `@read-write` | sets whether the log accepts requests |
-//! | `@account <name> [<password>]` | creates an account as administrators do, or locks it |
-//! | `@scram <name> <account> <password> [<GS2 header>]` | answers the server's messages of SCRAM-SHA-256 |
-//! | `@token <name> <number>/<account> [<length>]` | signs in with the token of a person with this number |
-//! | `@device <name> <token>` | signs in with the token of a device |
-//! | `@leave` | everybody quits, and the next transcript begins in the same room (real nodes only) |
-//! | `@restart` | restarts the node with its state |
-//! | `@upgrade` | the same, and the node supports its highest feature level |
+//! | `@account <name> [<password>]` | creates a managed account, or locks it if there is no password |
+//! | `@scram <name> <account> <password> [<GS2 header>]` | performs the client side of SCRAM-SHA-256 |
+//! | `@token <name> <number>/<account> [<length>]` | signs in with an OAuth token for the user with this number |
+//! | `@device <name> <token>` | signs in with a device token |
+//! | `@leave` | all clients quit, and the next transcript starts in the same room (real nodes only) |
+//! | `@restart` | restarts the node, keeping its state |
+//! | `@upgrade` | restarts the node with support for the highest feature level |
 //! | `@drain` | drains the node |
-//! | `@keep <number>` | sends clients to other nodes until so many are left that can move |
-//! | `@hang-up <name>` | reports that this client has closed its connection, whose end is not read yet |
-//! | `@too-long <name>` | reports that a line of this client was dropped because of its length |
+//! | `@keep <number>` | moves clients to other nodes until this number of movable clients remains |
+//! | `@hang-up <name>` | reports that the client has closed its socket, before the server has read EOF |
+//! | `@too-long <name>` | reports that a line from this client was dropped for being too long |
 //!
-//! `@register` with the capability `chatroom.dev/resume` captures the resume token as
-//! `${name.token}`.
+//! With the capability `chatroom.dev/resume`, `@register` also captures the resume token as `${name.token}`.
 
 mod pattern;
 mod scram;
@@ -58,27 +57,34 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use pattern::{Captures, matches, substitute};
 
-/// The server of a transcript, and the connections to it.
+/// A chat server that transcripts can run against, together with its client connections.
 pub trait Server: Sized {
-    /// Starts it with the values of `@set`, by name and in order.
+    /// Starts the server. `settings` has the name and value of each `@set` directive, in order.
     fn start(settings: &[(String, String)]) -> Result<Self, String>;
 
-    /// Opens a connection for this client. `how` has the words of `@connect`.
-    fn connect(&mut self, name: &str, how: &[&str]) -> Result<usize, String>;
+    /// Opens a connection for the client `name` and returns its ID. `options` are the arguments of the
+    /// `@connect` directive, such as `tls`.
+    fn connect(&mut self, name: &str, options: &[&str]) -> Result<usize, String>;
 
     fn send(&mut self, client: usize, line: &[u8]);
 
-    /// The lines that a client has received since the last call, once nothing more is on its way.
+    /// Waits until no more output is in flight, then returns the lines that `client` has received since the
+    /// last call.
     fn receive(&mut self, client: usize) -> Vec<String>;
 
-    /// Breaks the transport.
+    /// Drops the client's connection without sending `QUIT`.
     fn disconnect(&mut self, client: usize);
 
-    /// The WebSocket close code if the server has closed the connection, or 0 if there is none.
+    /// Returns the WebSocket close code if the server has closed the connection, or `None` if it is still
+    /// open.
+    ///
+    /// The code is 0 if the connection was closed without one.
     fn closed(&mut self, client: usize) -> Option<u16>;
 
-    /// Runs a step that the language itself does not know. `client` is the one that its first word names.
-    fn control(&mut self, verb: &str, rest: &str, client: Option<usize>) -> Result<(), String>;
+    /// Runs a server-specific directive of the form `@<verb> <arguments>`, such as `@wait 5`.
+    ///
+    /// `client` is set if the first argument is the name of a client.
+    fn control(&mut self, verb: &str, arguments: &str, client: Option<usize>) -> Result<(), String>;
 }
 
 struct ScriptRunner<S> {
@@ -86,7 +92,7 @@ struct ScriptRunner<S> {
     settings: Vec<(String, String)>,
     clients: BTreeMap<String, Client>,
     names: Captures,
-    /// Expected lines in any order, collected until the last adjacent one.
+    /// Patterns from consecutive `<~` steps, which may match the received lines in any order.
     any_order: Vec<String>,
 }
 
@@ -97,7 +103,7 @@ struct Client {
     open: bool,
 }
 
-/// Runs a transcript. Errors name the line.
+/// Runs a transcript against a new server. An error includes the number of the line that failed.
 pub fn run<S: Server>(text: &str) -> Result<(), String> {
     let mut runner = ScriptRunner::<S> {
         server: None,
@@ -130,7 +136,7 @@ impl<S: Server> ScriptRunner<S> {
         if let Some(step) = line.strip_prefix('@') {
             return self.run_directive(step);
         }
-        let at = line.find(['<', '>']).ok_or("neither `name> line`, `name< line` nor `@step`")?;
+        let at = line.find(['<', '>']).ok_or("expected `name> line`, `name< line` or `@directive`")?;
         let (name, rest) = (&line[..at], &line[at + 1..]);
         if line[at..].starts_with('>') {
             let text = substitute(rest.strip_prefix(' ').unwrap_or(rest), &self.names)?;
@@ -163,8 +169,8 @@ impl<S: Server> ScriptRunner<S> {
         let skipping = std::mem::take(&mut client.skipping);
         let mut first = None;
         while let Some(line) = client.unread.pop_front() {
-            if let Some(names) = matches(&expected, &line)? {
-                self.names.extend(names);
+            if let Some(captures) = matches(&expected, &line)? {
+                self.names.extend(captures);
                 return Ok(());
             }
             let line = first.get_or_insert(line);
@@ -181,7 +187,7 @@ impl<S: Server> ScriptRunner<S> {
     fn expect_any_order(&mut self, name: &str) -> Result<(), String> {
         let mut expected = std::mem::take(&mut self.any_order);
         let client = self.read(name)?;
-        let mut remembered = Captures::new();
+        let mut new_captures = Captures::new();
         while !expected.is_empty() {
             let line = client
                 .unread
@@ -189,16 +195,16 @@ impl<S: Server> ScriptRunner<S> {
                 .ok_or_else(|| format!("received nothing more, expected\n  {expected:?}"))?;
             let mut found = None;
             for (at, pattern) in expected.iter().enumerate() {
-                if let Some(names) = matches(pattern, &line)? {
+                if let Some(captures) = matches(pattern, &line)? {
                     found = Some(at);
-                    remembered.extend(names);
+                    new_captures.extend(captures);
                     break;
                 }
             }
             let at = found.ok_or_else(|| format!("received\n  {line}{}", client.rest()))?;
             expected.remove(at);
         }
-        self.names.extend(remembered);
+        self.names.extend(new_captures);
         Ok(())
     }
 
@@ -233,8 +239,8 @@ impl<S: Server> ScriptRunner<S> {
                 client.open = false;
                 let id = client.id;
                 let code = self.server()?.closed(id).ok_or("the connection is open")?;
-                if let Some(wanted) = words.get(1).filter(|wanted| code != 0 && **wanted != code.to_string())
-                {
+                let is_wrong_code = |wanted: &&&str| code != 0 && **wanted != code.to_string();
+                if let Some(wanted) = words.get(1).filter(is_wrong_code) {
                     return Err(format!("closed with {code}, not {wanted}"));
                 }
             }
@@ -293,8 +299,8 @@ impl<S: Server> ScriptRunner<S> {
         Ok(self.clients.get_mut(name).expect("it was just connected"))
     }
 
-    fn connect(&mut self, name: &str, how: &[&str]) -> Result<(), String> {
-        let id = self.server()?.connect(name, how)?;
+    fn connect(&mut self, name: &str, options: &[&str]) -> Result<(), String> {
+        let id = self.server()?.connect(name, options)?;
         let client = Client { id, unread: VecDeque::new(), skipping: false, open: true };
         self.clients.insert(name.to_owned(), client);
         Ok(())
@@ -320,23 +326,27 @@ impl<S: Server> ScriptRunner<S> {
         Ok(())
     }
 
-    /// Signs in; the last line that was sent is `AUTHENTICATE SCRAM-SHA-256`.
+    /// Performs the client side of a SCRAM-SHA-256 exchange.
+    ///
+    /// The client must already have sent `AUTHENTICATE SCRAM-SHA-256`.
     fn scram(&mut self, name: &str, header: &str, account: &str, password: &str) -> Result<(), String> {
         self.expect(name, "AUTHENTICATE +")?;
         let id = self.client(name)?.id;
         self.server()?.send(id, format!("AUTHENTICATE {}", scram::first_message(header, account)).as_bytes());
         self.expect(name, "AUTHENTICATE {challenge:any}")?;
-        let (answer, proof) = scram::final_message(header, account, password, &self.names["challenge"])
-            .ok_or("the server's first message is invalid")?;
-        self.server()?.send(id, format!("AUTHENTICATE {answer}").as_bytes());
-        if self.read(name)?.unread.front().is_some_and(|line| *line == format!("AUTHENTICATE {proof}")) {
+        let (response, server_final) =
+            scram::final_message(header, account, password, &self.names["challenge"])
+                .ok_or("the server's first message is invalid")?;
+        self.server()?.send(id, format!("AUTHENTICATE {response}").as_bytes());
+        if self.read(name)?.unread.front().is_some_and(|line| *line == format!("AUTHENTICATE {server_final}"))
+        {
             self.read(name)?.unread.pop_front();
             self.server()?.send(id, b"AUTHENTICATE +");
         }
         Ok(())
     }
 
-    /// The client, after reading everything it has received.
+    /// Queues the lines that the client `name` has received from the server, and returns the client.
     fn read(&mut self, name: &str) -> Result<&mut Client, String> {
         let client = self.clients.get_mut(name).ok_or_else(|| format!("there is no client {name}"))?;
         if client.open {
@@ -347,7 +357,7 @@ impl<S: Server> ScriptRunner<S> {
     }
 }
 
-/// The parameters of AUTHENTICATE that send a message.
+/// Encodes a SASL message as Base64 and splits it into `AUTHENTICATE` parameters of at most 400 bytes.
 fn sasl_chunks(message: &str) -> Vec<String> {
     let text = STANDARD.encode(message);
     let mut chunks: Vec<String> =
@@ -359,7 +369,7 @@ fn sasl_chunks(message: &str) -> Vec<String> {
 }
 
 impl Client {
-    /// The unread lines, for error messages.
+    /// Formats up to 20 unread lines for an error message.
     fn rest(&self) -> String {
         self.unread.iter().take(20).map(|line| format!("\n  {line}")).collect()
     }
@@ -376,14 +386,14 @@ impl Client {
     }
 }
 
-/// Writes control characters as `\xNN`, as in lines that are sent.
+/// Escapes ASCII control characters as `\xNN`, the notation used in transcripts.
 fn escape(line: &str) -> String {
     line.chars()
         .map(|char| if char.is_ascii_control() { format!("\\x{:02x}", u32::from(char)) } else { char.into() })
         .collect()
 }
 
-/// Replaces `\xNN` by that byte.
+/// Replaces each `\xNN` escape with the byte that it denotes.
 fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let mut rest = text;

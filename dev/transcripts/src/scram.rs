@@ -1,4 +1,4 @@
-//! The client's side of SCRAM-SHA-256 (RFC 5802).
+//! The client side of SCRAM-SHA-256 (RFC 5802).
 
 use std::num::NonZeroU32;
 
@@ -11,7 +11,10 @@ pub(crate) fn first_message(header: &str, account: &str) -> String {
     STANDARD.encode(format!("{header}n={account},r={NONCE}"))
 }
 
-/// The answer to the server's first message, and what the server has to prove.
+/// Computes the SCRAM client-final message for the server's `challenge`.
+///
+/// Returns that message and the expected server-final message, both in Base64. Returns `None` if the
+/// challenge is malformed.
 pub(crate) fn final_message(
     header: &str,
     account: &str,
@@ -30,9 +33,9 @@ pub(crate) fn final_message(
     let client_key = mac(&salted, "Client Key");
     let signature = mac(digest::digest(&digest::SHA256, &client_key).as_ref(), &messages);
     let proof: Vec<u8> = client_key.iter().zip(signature).map(|(key, byte)| key ^ byte).collect();
-    let server = mac(&mac(&salted, "Server Key"), &messages);
-    let answer = STANDARD.encode(format!("{without_proof},p={}", STANDARD.encode(proof)));
-    Some((answer, STANDARD.encode(format!("v={}", STANDARD.encode(server)))))
+    let server_signature = mac(&mac(&salted, "Server Key"), &messages);
+    let client_final = STANDARD.encode(format!("{without_proof},p={}", STANDARD.encode(proof)));
+    Some((client_final, STANDARD.encode(format!("v={}", STANDARD.encode(server_signature)))))
 }
 
 fn mac(key: &[u8], text: &str) -> Vec<u8> {

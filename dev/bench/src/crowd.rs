@@ -45,7 +45,8 @@ const RESTARTED_AFTER: Duration = Duration::from_secs(2);
 /// Number of messages sent before the measurement to fill the replay buffers, which hold events for resuming
 /// clients.
 ///
-/// This exceeds the capacity of all buffers, unless they grow to retain the last five minutes of messages.
+/// This exceeds the capacity of all buffers. They stay full unless events expire from the five-minute resume
+/// window first.
 const EARLIER_MESSAGES: usize = 300_000;
 
 #[derive(Args)]

@@ -23,25 +23,27 @@ use tokio::{
 
 const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
 
-/// A running development cluster.
+/// Handle to a running development cluster.
 #[derive(Clone)]
 pub struct Cluster {
     devcluster: PathBuf,
     kubeconfig: String,
-    /// Answers what is asked often: each start of kubectl takes a fifth of a second of processor time.
+    /// API client for frequent reads. It avoids starting kubectl, which costs about 0.2 s of CPU time per
+    /// call.
     client: Option<kube::Client>,
+    /// Value of `PATH` for child processes.
     path: String,
+    /// Number of Kubernetes nodes.
     pub nodes: usize,
-    /// Whether this release of Kubernetes has MutatingAdmissionPolicies only as a preview.
+    /// Whether this Kubernetes version serves MutatingAdmissionPolicy only as a beta API.
     has_early_policies: bool,
     /// Whether pods, Services and Kubernetes nodes have IPv6 addresses only.
     is_ipv6: bool,
 }
 
 impl Cluster {
-    /// Starts a cluster with this release of Kubernetes and these address families, or uses the one
-    /// that is running.
-    pub async fn up(devcluster: &Path, nodes: usize, release: &str, ip_family: &str) -> Result<Self> {
+    /// Starts a cluster with the given Kubernetes version and IP family, or reuses the running cluster.
+    pub async fn up(devcluster: &Path, nodes: usize, version: &str, ip_family: &str) -> Result<Self> {
         let mut cluster = Self {
             devcluster: devcluster.to_owned(),
             kubeconfig: String::new(),
@@ -52,7 +54,7 @@ impl Cluster {
             is_ipv6: ip_family == "ipv6",
         };
         // The first start may compile Kubernetes.
-        let up = ["up", "--nodes", &nodes.to_string(), "--kubernetes", release, "--ip-family", ip_family];
+        let up = ["up", "--nodes", &nodes.to_string(), "--kubernetes", version, "--ip-family", ip_family];
         cluster.devcluster_within(&up, Duration::from_secs(3000)).await?;
         let script = r#"eval "$("$0" env)" && printf '%s\n%s\n' "$KUBECONFIG" "$PATH""#;
         let program = devcluster.to_string_lossy();
@@ -68,7 +70,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Adds Kubernetes nodes until the cluster has this many.
+    /// Adds Kubernetes nodes until the cluster has at least `nodes` nodes.
     pub async fn grow(&mut self, nodes: usize) -> Result<()> {
         if self.nodes < nodes {
             self.devcluster(&["up", "--nodes", &nodes.to_string()]).await?;
@@ -77,7 +79,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Adds metrics-server, which may have to be compiled, and waits until it answers.
+    /// Installs metrics-server, compiling it if necessary, and waits until its API is available.
     pub async fn add_metrics_server(&self) -> Result<()> {
         self.devcluster_within(&["metrics"], Duration::from_secs(1200)).await?;
         self.wait_for_all_apis().await
@@ -87,16 +89,16 @@ impl Cluster {
         self.devcluster_within(args, Duration::from_secs(180)).await
     }
 
-    async fn devcluster_within(&self, args: &[&str], within: Duration) -> Result<String> {
+    async fn devcluster_within(&self, args: &[&str], time_limit: Duration) -> Result<String> {
         let program = self.devcluster.to_string_lossy().into_owned();
-        self.command(&program, args, "", within).await
+        self.command(&program, args, "", time_limit).await
     }
 
     pub async fn kubectl(&self, args: &[&str]) -> Result<String> {
         self.command("kubectl", args, "", Duration::from_secs(180)).await
     }
 
-    /// Denies all traffic of a namespace's pods that no other NetworkPolicy allows.
+    /// Creates a default-deny NetworkPolicy for ingress and egress in `namespace`.
     pub async fn deny_all_traffic(&self, namespace: &str) -> Result<()> {
         let policy = format!(
             "{{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {{name: deny-all, namespace: {namespace}}}, \
@@ -105,15 +107,17 @@ impl Cluster {
         self.apply(&policy).await.map(drop)
     }
 
-    /// Deletes namespaces, and waits until they are gone.
+    /// Deletes the given namespaces and waits until they are gone.
     pub async fn delete_namespaces(&self, names: &[&str]) -> Result<()> {
         self.wait_for_all_apis().await?;
         let delete = [&["delete", "namespace"], names, &["--wait", "--timeout=120s"]].concat();
         self.kubectl(&delete).await.map(drop)
     }
 
-    /// Kubernetes deletes no namespace while an API does not answer. After its machine has lost power, metrics-server
-    /// can end up in a back-off of minutes, which a new pod does not inherit.
+    /// Waits until all APIServices are available, which Kubernetes requires before it deletes a namespace.
+    ///
+    /// If the first wait times out, the metrics-server pod is deleted. After its node loses power, that pod
+    /// can stay in backoff for minutes, whereas a new pod starts immediately.
     async fn wait_for_all_apis(&self) -> Result<()> {
         let wait = |timeout| ["wait", "apiservices", "--all", "--for=condition=Available", timeout];
         if self.kubectl(&wait("--timeout=20s")).await.is_ok() {
@@ -121,17 +125,17 @@ impl Cluster {
         }
         let pod = ["--namespace=kube-system", "--selector=k8s-app=metrics-server"];
         let log = self.kubectl(&[&["logs", "--previous", "--tail=5"][..], &pod].concat()).await;
-        eprintln!("    metrics-server does not answer and is replaced. Its last run: {log:?}");
+        eprintln!("    metrics-server is unavailable, so its pod is deleted. Previous log: {log:?}");
         self.kubectl(&[&["delete", "pod", "--wait=false"][..], &pod].concat()).await?;
         self.kubectl(&wait("--timeout=150s")).await.map(drop)
     }
 
-    /// Runs a program of this project with the cluster's kubeconfig and `PATH`.
-    pub async fn run(&self, program: &str, args: &[&str], within: Duration) -> Result<String> {
-        self.command(program, args, "", within).await
+    /// Runs a command with the cluster's kubeconfig and `PATH`, and returns its standard output.
+    pub async fn run(&self, program: &str, args: &[&str], time_limit: Duration) -> Result<String> {
+        self.command(program, args, "", time_limit).await
     }
 
-    /// Runs kubectl with this standard input; the time limit allows for deletions.
+    /// Runs kubectl with `input` as its standard input. The timeout is long enough for deletions.
     pub async fn kubectl_with_input(&self, args: &[&str], input: &str) -> Result<String> {
         self.command("kubectl", args, input, Duration::from_secs(120)).await
     }
@@ -140,7 +144,8 @@ impl Cluster {
         self.command("kubectl", &["apply", "-f", "-"], manifest, Duration::from_secs(30)).await
     }
 
-    /// The API server's error for a manifest that it must reject.
+    /// Applies an invalid manifest and returns the API server's error message. Fails if the manifest is
+    /// accepted.
     pub async fn refusal(&self, manifest: &str) -> Result<String> {
         match self.apply(manifest).await {
             Ok(_) => bail!("the API server accepted a manifest that it must reject:\n{manifest}"),
@@ -152,18 +157,26 @@ impl Cluster {
         self.command("helm", args, "", Duration::from_secs(240)).await
     }
 
-    /// Reads one object. `kind` is the path of its kind in the API: `/api/v1/…/pods`, with `…` for the
-    /// namespace.
-    pub async fn object(&self, kind: &str, namespace: &str, name: &str) -> Result<Value> {
-        self.read(Request::new(path_of(kind, namespace)).get(name, &GetParams::default())?).await
+    /// Fetches an object from the API server.
+    ///
+    /// `resource_path` is the URL path of the resource, such as `/api/v1/…/pods`, where `…` is a placeholder
+    /// for the namespace.
+    pub async fn object(&self, resource_path: &str, namespace: &str, name: &str) -> Result<Value> {
+        self.read(Request::new(path_of(resource_path, namespace)).get(name, &GetParams::default())?).await
     }
 
-    /// Reads the objects with these labels.
-    pub async fn objects(&self, kind: &str, namespace: &str, labels: &str) -> Result<Vec<Value>> {
-        let request = Request::new(path_of(kind, namespace)).list(&ListParams::default().labels(labels))?;
+    /// Lists the objects in `namespace` that match `label_selector`.
+    pub async fn objects(
+        &self,
+        resource_path: &str,
+        namespace: &str,
+        label_selector: &str,
+    ) -> Result<Vec<Value>> {
+        let request = Request::new(path_of(resource_path, namespace))
+            .list(&ListParams::default().labels(label_selector))?;
         match self.read(request).await?["items"].take() {
             Value::Array(objects) => Ok(objects),
-            other => bail!("the API server did not return a list of {kind} but {other}"),
+            other => bail!("the API server did not return a list of {resource_path} but {other}"),
         }
     }
 
@@ -172,7 +185,7 @@ impl Cluster {
         let path = request.uri().path().to_owned();
         timeout(ANSWERS_WITHIN, client.request(request))
             .await
-            .with_context(|| format!("the API server did not answer within {ANSWERS_WITHIN:?}: {path}"))?
+            .with_context(|| format!("the API server did not respond within {ANSWERS_WITHIN:?}: {path}"))?
             .with_context(|| format!("cannot read {path}"))
     }
 
@@ -181,10 +194,11 @@ impl Cluster {
         serde_json::from_str(&text).context("the output of kubectl is not JSON")
     }
 
-    /// Builds an image from a program and loads it on every Kubernetes node; returns its reference.
-    pub async fn image(&self, name: &str, program: &Path, files: &[String]) -> Result<String> {
-        let program = program.to_string_lossy();
-        let mut args = vec!["image", "--with-libraries", "--name", name, "--binary", &program];
+    /// Builds a container image from a binary and loads it onto every Kubernetes node. Returns the image
+    /// reference.
+    pub async fn image(&self, name: &str, binary: &Path, files: &[String]) -> Result<String> {
+        let binary = binary.to_string_lossy();
+        let mut args = vec!["image", "--with-libraries", "--name", name, "--binary", &binary];
         for file in files {
             args.extend(["--file", file]);
         }
@@ -192,8 +206,8 @@ impl Cluster {
         Ok(output.lines().last().unwrap_or_default().trim().to_owned())
     }
 
-    /// Builds the store's image from a Valkey or Redis server on this host and loads it on every
-    /// Kubernetes node; returns its reference.
+    /// Builds the store image from a Valkey or Redis server binary and loads it onto every Kubernetes node.
+    /// Returns the image reference.
     pub async fn store_image(&self, server: &Path) -> Result<String> {
         let server = server.to_string_lossy();
         let args = ["image", "--name", "store", "--with-libraries", "--link", "bin/redis-server=/store"];
@@ -201,27 +215,36 @@ impl Cluster {
         Ok(output.lines().last().unwrap_or_default().trim().to_owned())
     }
 
-    /// Polls `ask` until it returns `Ok(Ok(()))`. `what` names the awaited state in the error.
-    pub async fn until<F>(&self, what: &str, within: Duration, mut ask: impl FnMut() -> F) -> Result<()>
+    /// Calls `poll` repeatedly until it returns `Ok(Ok(()))`, and fails once `time_limit` has elapsed.
+    ///
+    /// While the condition is not met, `poll` returns `Ok(Err(current_state))`. The timeout error includes
+    /// that state and `description`.
+    pub async fn until<F>(
+        &self,
+        description: &str,
+        time_limit: Duration,
+        mut poll: impl FnMut() -> F,
+    ) -> Result<()>
     where
         F: Future<Output = Result<Result<(), String>>>,
     {
-        let deadline = Instant::now() + within;
+        let deadline = Instant::now() + time_limit;
         loop {
-            // A question that begins just before the deadline still gets time for its answer.
-            let answer = timeout_at(deadline + ANSWERS_WITHIN, ask()).await;
-            match answer.unwrap_or_else(|_| Ok(Err("no answer".to_owned()))) {
+            // A poll that starts just before the deadline still gets time to complete.
+            let response = timeout_at(deadline + ANSWERS_WITHIN, poll()).await;
+            match response.unwrap_or_else(|_| Ok(Err("no response".to_owned()))) {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(now)) if Instant::now() > deadline => {
-                    bail!("timed out after {within:?} waiting until {what}; now: {now}")
+                    bail!("timed out after {time_limit:?} waiting until {description}; now: {now}")
                 }
-                Err(error) if Instant::now() > deadline => return Err(error.context(what.to_owned())),
+                Err(error) if Instant::now() > deadline => return Err(error.context(description.to_owned())),
                 Ok(Err(_)) | Err(_) => sleep(Duration::from_millis(300)).await,
             }
         }
     }
 
-    /// A free port of this host that pods can reach, as if the server there were outside of the cluster.
+    /// Returns a free socket address on this host that pods can reach, for servers that run outside the
+    /// cluster.
     pub fn outside_address(&self) -> Result<SocketAddr> {
         let listener = TcpListener::bind((self.address(1), 0)).context("the cluster's network is missing")?;
         Ok(listener.local_addr()?)
@@ -231,30 +254,32 @@ impl Cluster {
         self.address(u8::try_from(10 + node).expect("few nodes"))
     }
 
-    /// An address in the network of the development cluster (see its README).
-    fn address(&self, number: u8) -> IpAddr {
+    /// Returns the IP address with the given host number in the development cluster's subnet (see the README
+    /// of `devcluster`).
+    fn address(&self, host_number: u8) -> IpAddr {
         if self.is_ipv6 {
-            Ipv6Addr::new(0xfd89, 0, 0, 0, 0, 0, 0, number.into()).into()
+            Ipv6Addr::new(0xfd89, 0, 0, 0, 0, 0, 0, host_number.into()).into()
         } else {
-            Ipv4Addr::new(10, 89, 0, number).into()
+            Ipv4Addr::new(10, 89, 0, host_number).into()
         }
     }
 
-    /// Addresses of a NodePort on all Kubernetes nodes but those in `down`.
-    pub fn node_ports(&self, port: u16, down: &[usize]) -> Vec<SocketAddr> {
+    /// Returns the socket address of a NodePort on every Kubernetes node except `excluded_nodes`.
+    pub fn node_ports(&self, port: u16, excluded_nodes: &[usize]) -> Vec<SocketAddr> {
         (0..self.nodes)
-            .filter(|node| !down.contains(node))
+            .filter(|node| !excluded_nodes.contains(node))
             .map(|node| SocketAddr::new(self.node_address(node), port))
             .collect()
     }
 
-    /// Starts a program of this host inside a Kubernetes node, with its network.
+    /// Spawns a command from this host inside a Kubernetes node, using that node's network.
     pub fn spawn_on(&self, node: usize, command: &[&str]) -> Result<Child> {
         let node = node.to_string();
         self.spawn(&self.devcluster.to_string_lossy(), &[&["exec", &node, "--"], command].concat())
     }
 
-    /// Starts a program with the cluster's kubeconfig and `PATH`; dropping the result kills it.
+    /// Spawns a process with the cluster's kubeconfig and `PATH`. Dropping the returned `Child` kills the
+    /// process.
     pub fn spawn(&self, program: &str, args: &[&str]) -> Result<Child> {
         let mut command = Command::new(program);
         command.args(args).env("PATH", &self.path).env("KUBECONFIG", &self.kubeconfig);
@@ -262,32 +287,38 @@ impl Cluster {
         command.spawn().with_context(|| format!("cannot start `{program} {}`", args.join(" ")))
     }
 
-    async fn command(&self, program: &str, args: &[&str], input: &str, within: Duration) -> Result<String> {
-        let text = || format!("{program} {}", args.join(" "));
+    async fn command(
+        &self,
+        program: &str,
+        args: &[&str],
+        input: &str,
+        time_limit: Duration,
+    ) -> Result<String> {
+        let command_line = || format!("{program} {}", args.join(" "));
         let mut child = self.spawn(program, args)?;
         let input = if self.has_early_policies { early_policies(input) } else { input.to_owned() };
-        let ended = async {
+        let completion = async {
             if let Some(mut stdin) = child.stdin.take() {
                 let written = stdin.write_all(input.as_bytes()).await;
-                written.with_context(|| format!("cannot write to `{}`", text()))?;
+                written.with_context(|| format!("cannot write to `{}`", command_line()))?;
             }
-            child.wait_with_output().await.with_context(|| format!("cannot wait for `{}`", text()))
+            child.wait_with_output().await.with_context(|| format!("cannot wait for `{}`", command_line()))
         };
-        let output = timeout(within, ended)
+        let output = timeout(time_limit, completion)
             .await
-            .with_context(|| format!("`{}` took longer than {within:?}", text()))??;
+            .with_context(|| format!("`{}` took longer than {time_limit:?}", command_line()))??;
         if !output.status.success() {
-            bail!("`{}` failed: {}", text(), String::from_utf8_lossy(&output.stderr).trim());
+            bail!("`{}` failed: {}", command_line(), String::from_utf8_lossy(&output.stderr).trim());
         }
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }
 
-fn path_of(kind: &str, namespace: &str) -> String {
-    kind.replace('…', &format!("namespaces/{namespace}"))
+fn path_of(resource_path: &str, namespace: &str) -> String {
+    resource_path.replace('…', &format!("namespaces/{namespace}"))
 }
 
-/// Manifests with MutatingAdmissionPolicies in the version of the preview.
+/// Rewrites the `apiVersion` of the MutatingAdmissionPolicies and their bindings in `manifests` to `v1beta1`.
 fn early_policies(manifests: &str) -> String {
     let version = |version: &str| format!("admissionregistration.k8s.io/{version}\nkind: Mutating");
     manifests.replace(&version("v1"), &version("v1beta1"))

@@ -1,4 +1,5 @@
-//! End-to-end tests: scenarios that use a room on a real cluster and inject faults, while clients check every message.
+//! End-to-end tests. Each scenario runs a chat room on a real Kubernetes cluster and may inject faults, while
+//! IRC clients verify every message.
 
 pub mod cluster;
 pub mod membership_history;

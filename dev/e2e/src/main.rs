@@ -1,4 +1,4 @@
-//! Command line of the end-to-end tests: runs the scenarios on a development cluster.
+//! Command-line entry point that runs the end-to-end scenarios on a development cluster.
 
 use std::{fs, path::PathBuf, process::ExitCode};
 
@@ -10,42 +10,43 @@ use e2e::{
     scenarios::{self, Outcome, Programs, Selection, Track, World},
 };
 
-/// End-to-end tests of the whole product, on a development cluster on this host.
+/// Runs the end-to-end tests on a development cluster on this host.
 #[derive(Parser)]
 struct Arguments {
     /// Path of the `devcluster` binary.
     #[arg(long, default_value = "target/debug/devcluster")]
     devcluster: PathBuf,
-    /// Path of the operator binary. `chatctl` must be beside it.
+    /// Path of the operator binary. `chatctl` must be in the same directory.
     #[arg(long)]
     operator: PathBuf,
     /// Path of the chat node binary.
     #[arg(long)]
     chat_node: PathBuf,
-    /// Path of a Valkey or Redis server on this host; the stores in the cluster run it.
+    /// Path of a Valkey or Redis server binary, from which the store image is built.
     #[arg(long)]
     store: PathBuf,
     /// Path of the `xtask` binary.
     #[arg(long, default_value = "target/debug/xtask")]
     xtask: PathBuf,
-    /// Folder with the sources of the last release, and its operator in `target/debug`.
+    /// Directory containing the sources of the latest release, with its operator binary built in
+    /// `target/debug`.
     #[arg(long, value_name = "DIR")]
     last_release: Option<PathBuf>,
     /// Number of Kubernetes nodes.
     #[arg(long, default_value_t = 3)]
     nodes: usize,
-    /// Release of Kubernetes: `prebuilt`, `newest` or `oldest`.
+    /// Kubernetes version to run: `prebuilt`, `newest` or `oldest`.
     #[arg(long, default_value = "prebuilt")]
     kubernetes: String,
-    /// Address families of the cluster: `ipv4`, `ipv6` or `dual`.
+    /// IP family of the cluster: `ipv4`, `ipv6` or `dual`.
     #[arg(long, default_value = "ipv4")]
     ip_family: String,
     #[command(flatten)]
     selection: Selection,
-    /// Write the names of the failed scenarios to this file, one on each line.
+    /// Write the names of the failed scenarios to this file, one per line.
     #[arg(long, value_name = "FILE")]
     failures: Option<PathBuf>,
-    /// Measure instead of testing, and write the results to this Markdown file.
+    /// Run the measurements instead of the tests, and write the results to this Markdown file.
     #[arg(long, value_name = "FILE", conflicts_with = "Selection")]
     numbers: Option<PathBuf>,
 }
@@ -65,7 +66,7 @@ async fn main() -> ExitCode {
 }
 
 async fn run(arguments: Arguments) -> Result<Outcome> {
-    let chosen = arguments.selection.scenarios()?;
+    let selected = arguments.selection.scenarios()?;
     let Arguments { devcluster, operator, chat_node, store, xtask, nodes, kubernetes, ip_family, .. } =
         arguments;
     let cluster = Cluster::up(&devcluster, nodes, &kubernetes, &ip_family).await?;
@@ -85,7 +86,7 @@ async fn run(arguments: Arguments) -> Result<Outcome> {
         fs::write(&file, page).with_context(|| format!("cannot write {}", file.display()))?;
         return Ok(Outcome::default());
     }
-    let outcome = scenarios::run(&mut world, chosen).await?;
+    let outcome = scenarios::run(&mut world, selected).await?;
     if let Some(file) = arguments.failures {
         fs::write(&file, outcome.failed.join("\n"))
             .with_context(|| format!("cannot write {}", file.display()))?;

@@ -1,4 +1,4 @@
-//! Records how the membership of each node changes in a room's status.
+//! Records how each chat node's `membership` value changes in a room's status.
 
 use std::{
     collections::BTreeMap,
@@ -13,14 +13,15 @@ use tokio::{
 
 use crate::room::Room;
 
-/// The `membership` values of each node since the start of the watch, in order.
+/// Watches a ChatRoom's status and records the sequence of Raft membership states of each chat node.
 pub struct MembershipHistory {
     memberships: Arc<Mutex<BTreeMap<String, Vec<String>>>>,
     watch_task: JoinHandle<()>,
 }
 
-/// Prints `pod=membership` for each node that has a membership. (A jsonpath would stop at the first
-/// node without one.)
+/// kubectl output template that prints `pod=membership` for each chat node that has a `membership` field.
+///
+/// This is a Go template because JSONPath would stop at the first node without that field.
 const COLUMNS: &str =
     "go-template={{range .status.nodes}}{{if .membership}}{{.pod}}={{.membership}} {{end}}{{end}}{{\"\\n\"}}";
 
@@ -38,9 +39,9 @@ impl MembershipHistory {
             while let Ok(Some(line)) = lines.next_line().await {
                 let mut recorded = recorded.lock().unwrap_or_else(PoisonError::into_inner);
                 for (pod, membership) in line.split_whitespace().filter_map(|word| word.split_once('=')) {
-                    let before = recorded.entry(pod.to_owned()).or_default();
-                    if before.last().map(String::as_str) != Some(membership) {
-                        before.push(membership.to_owned());
+                    let history = recorded.entry(pod.to_owned()).or_default();
+                    if history.last().map(String::as_str) != Some(membership) {
+                        history.push(membership.to_owned());
                     }
                 }
             }

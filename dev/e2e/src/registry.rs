@@ -1,4 +1,4 @@
-//! A registry that wants a password, as the cluster of a company has one.
+//! A password-protected container registry, like the private registry of a company.
 
 use std::{
     fs,
@@ -13,15 +13,18 @@ use tokio::process::Child;
 
 use crate::cluster::Cluster;
 
-/// `user:secret`, as bcrypt hashes it.
+/// Contents of the registry's htpasswd file: the user `user` with the bcrypt hash of the password `secret`.
 const PASSWORDS: &str = "user:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
-/// The same in base 64, as Docker stores it.
+/// The credentials `user:secret` in Base64, as stored in Docker's `config.json`.
 const LOGIN: &str = "dXNlcjpzZWNyZXQ=";
-/// The servers end after this many seconds, even if this program is killed.
+/// Maximum lifetime of the registry servers in seconds. They exit after this time even if the test process
+/// was killed.
 const LIFETIME: &str = "2400";
 
-/// One server on this host and one on each Kubernetes node, all with the same images. Container
-/// runtimes use a registry without TLS only if it is on their own loopback interface.
+/// A password-protected container registry for tests.
+///
+/// One server runs on this host and one on each Kubernetes node, all sharing the same storage. This is
+/// necessary because container runtimes accept a registry without TLS only on their own loopback interface.
 pub struct Registry {
     address: SocketAddr,
     directory: TempDir,
@@ -42,11 +45,12 @@ impl Registry {
             "http": {"addr": address.to_string()},
             "auth": {"htpasswd": {"realm": "test", "path": passwords}},
         });
-        // JSON is YAML.
+        // The server reads YAML, of which JSON is a subset.
         fs::write(&settings, configuration.to_string())?;
         fs::write(file("config.json"), json!({"auths": {address.to_string(): {"auth": LOGIN}}}).to_string())?;
         let settings = settings.to_string_lossy();
-        // Dropping a child kills `timeout`, which cannot pass that on: the server has to notice it.
+        // Dropping a `Child` kills `timeout`, which cannot forward SIGKILL. The parent-death signal kills the
+        // server in that case.
         let until_parent_ends = ["setpriv", "--pdeathsig", "KILL"];
         let serve =
             [&["timeout", LIFETIME][..], &until_parent_ends, &["docker-registry", "serve", &settings]];
@@ -55,23 +59,23 @@ impl Registry {
         for node in 0..cluster.nodes {
             servers.push(cluster.spawn_on(node, &serve)?);
         }
-        let answers =
+        let is_listening =
             || async { Ok(TcpStream::connect(address).map(drop).map_err(|error| error.to_string())) };
-        cluster.until("the registry answers", Duration::from_secs(20), answers).await?;
+        cluster.until("the registry accepts connections", Duration::from_secs(20), is_listening).await?;
         Ok(Self { address, directory, _servers: servers })
     }
 
-    /// Host and path before the names of images.
+    /// Returns the prefix of image names in this registry, in the form `host:port/team`.
     pub fn team(&self) -> String {
         format!("{}/team", self.address)
     }
 
-    /// The variable that makes Docker's tools use the login.
+    /// Returns the `DOCKER_CONFIG=…` environment setting that gives Docker tools the registry's credentials.
     pub fn login(&self) -> String {
         format!("DOCKER_CONFIG={}", self.directory.path().display())
     }
 
-    /// Creates the Secret `registry`, with which pods in this namespace can pull.
+    /// Creates the image pull Secret `registry` in `namespace`.
     pub async fn create_secret(&self, cluster: &Cluster, namespace: &str) -> Result<()> {
         let server = format!("--docker-server={}", self.address);
         let login = [&server, "--docker-username=user", "--docker-password=secret"];

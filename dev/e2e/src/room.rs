@@ -1,4 +1,4 @@
-//! The ChatRoom under test: its manifest, and queries of its status and pods.
+//! Helpers that build the manifest of a ChatRoom under test and query its status and pods.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -8,39 +8,42 @@ use tokio::{net::TcpStream, time::timeout};
 
 use crate::cluster::Cluster;
 
+/// Name of the single-node room that the `Lounge` track tests.
 pub const NAME: &str = "lounge";
-/// CPU request of a chat node. Autoscalers compute the utilization relative to it.
+/// CPU request of a chat node. Autoscalers compute CPU utilization relative to this value.
 const CPU_REQUEST: &str = "20m";
 const OPENS_WITHIN: Duration = Duration::from_secs(20);
 const CONNECTS_WITHIN: Duration = Duration::from_secs(2);
-/// Namespace of the operator.
+/// Namespace in which the operator is installed.
 pub const OPERATOR_NAMESPACE: &str = "chatroom-system";
 
-/// Where a room's log is stored.
+/// Storage backend for a room's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Log {
-    /// On the volume of its only node.
+    /// The log is stored on the volume of a single chat node.
     SingleVolume,
-    /// Replicated on the volumes of its nodes, one of which may fail.
+    /// The log is replicated with Raft across the chat nodes' volumes, and tolerates one node failure.
     Replicated,
-    /// In a store that the operator runs.
+    /// The log is stored in a Valkey server that the operator manages.
     ManagedStore,
-    /// In an external store of this kind, whose URL is under the key `url` of this Secret.
+    /// The log is stored in an external store of type `kind`. The Secret `secret` holds the store's URL under
+    /// the key `url`.
     ExternalStore { kind: &'static str, secret: &'static str },
 }
 
-/// The fields in which the rooms of the scenarios differ.
+/// Parameters for generating the manifest of a ChatRoom under test.
 #[derive(Clone, Debug)]
 pub struct RoomSpec {
     pub name: &'static str,
     pub namespace: &'static str,
     pub image: String,
     pub topic: String,
-    /// `None` leaves `spec.replicas` to `/scale`.
+    /// Value of `spec.replicas`. `None` omits the field, so that it can be set through the scale subresource.
     pub replicas: Option<u32>,
     pub log: Log,
     pub memory_limit: &'static str,
-    /// Limits the log to the feature level of an earlier version.
+    /// Value of `spec.node.featureLevel`, which restricts the log format to that of an earlier release.
+    /// `None` omits the field.
     pub feature_level: Option<u16>,
     pub storage_class: &'static str,
     pub paused: bool,
@@ -87,14 +90,14 @@ spec:{replicas}
     }
 }
 
-/// A condition's status, reason and message.
+/// The status, reason and message of a Kubernetes status condition.
 pub struct Condition {
     pub status: String,
     pub reason: String,
     pub message: String,
 }
 
-/// Reference to a ChatRoom in the cluster.
+/// Handle to a ChatRoom in the cluster.
 #[derive(Clone, Copy)]
 pub struct Room<'a> {
     pub cluster: &'a Cluster,
@@ -107,7 +110,7 @@ impl Room<'_> {
         self.cluster.object("/apis/chatroom.dev/v1alpha1/…/chatrooms", self.namespace, self.name).await
     }
 
-    /// Returns a manifest that creates the room again with the same spec.
+    /// Returns a manifest that recreates the room with its current spec.
     pub async fn manifest(&self) -> Result<String> {
         let room = self.get().await?;
         let metadata = json!({"name": self.name, "namespace": self.namespace});
@@ -117,16 +120,16 @@ impl Room<'_> {
         Ok(manifest.to_string())
     }
 
-    pub async fn wait_ready(&self, within: Duration) -> Result<()> {
+    pub async fn wait_ready(&self, time_limit: Duration) -> Result<()> {
         self.cluster
-            .until("the room is Ready for its current generation", within, || async {
+            .until("the room is Ready for its current generation", time_limit, || async {
                 let room = self.get().await?;
                 let generation = &room["metadata"]["generation"];
                 let Some(ready) = condition(&room, "Ready") else {
                     return Ok(Err("no Ready condition".into()));
                 };
-                let current = &room["status"]["observedGeneration"] == generation;
-                Ok(if current && ready.status == "True" {
+                let is_current = &room["status"]["observedGeneration"] == generation;
+                Ok(if is_current && ready.status == "True" {
                     Ok(())
                 } else {
                     Err(format!("{} {}: {}", ready.status, ready.reason, ready.message))
@@ -135,23 +138,25 @@ impl Room<'_> {
             .await
     }
 
-    /// Waits until a condition has this status and a message with all of these words.
+    /// Waits until the condition `condition_type` has the given status and its message contains all of
+    /// `substrings`.
     pub async fn wait_condition(
         &self,
-        kind: &str,
+        condition_type: &str,
         status: &str,
-        words: &[&str],
-        within: Duration,
+        substrings: &[&str],
+        time_limit: Duration,
     ) -> Result<()> {
-        let what = format!("the condition {kind} is {status} and its message contains {words:?}");
+        let what =
+            format!("the condition {condition_type} is {status} and its message contains {substrings:?}");
         self.cluster
-            .until(&what, within, || async {
+            .until(&what, time_limit, || async {
                 let room = self.get().await?;
-                let Some(found) = condition(&room, kind) else {
-                    return Ok(Err(format!("no condition {kind}")));
+                let Some(found) = condition(&room, condition_type) else {
+                    return Ok(Err(format!("no condition {condition_type}")));
                 };
-                let says = words.iter().all(|word| found.message.contains(word));
-                Ok(if found.status == status && says {
+                let message_matches = substrings.iter().all(|word| found.message.contains(word));
+                Ok(if found.status == status && message_matches {
                     Ok(())
                 } else {
                     Err(format!("{} {}: {}", found.status, found.reason, found.message))
@@ -160,27 +165,29 @@ impl Room<'_> {
             .await
     }
 
-    /// Addresses for IRC clients outside of the cluster: the room's NodePort on each Kubernetes
-    /// node that is not `down`.
-    pub async fn irc_addresses(&self, down: &[usize]) -> Result<Vec<SocketAddr>> {
-        self.addresses("irc", down).await
+    /// Returns the addresses at which IRC clients outside the cluster can reach the room.
+    ///
+    /// These are the room's NodePort on every Kubernetes node except `excluded_nodes`.
+    pub async fn irc_addresses(&self, excluded_nodes: &[usize]) -> Result<Vec<SocketAddr>> {
+        self.addresses("irc", excluded_nodes).await
     }
 
-    /// Like [`Room::irc_addresses`], for the Service's port with this name.
-    pub async fn addresses(&self, name: &str, down: &[usize]) -> Result<Vec<SocketAddr>> {
+    /// Returns the NodePort addresses of the Service port `port_name`, after waiting until each accepts
+    /// connections.
+    pub async fn addresses(&self, port_name: &str, excluded_nodes: &[usize]) -> Result<Vec<SocketAddr>> {
         let service = self.cluster.object("/api/v1/…/services", self.namespace, self.name).await?;
         let ports = service["spec"]["ports"].as_array().context("the Service has no ports")?;
-        let found = ports.iter().find(|port| port["name"] == name);
-        let found = found.with_context(|| format!("the Service has no port {name}"))?;
+        let found = ports.iter().find(|port| port["name"] == port_name);
+        let found = found.with_context(|| format!("the Service has no port {port_name}"))?;
         let port = found["nodePort"].as_u64().and_then(|port| u16::try_from(port).ok());
-        let addresses = self.cluster.node_ports(port.context("the Service has no NodePort")?, down);
+        let addresses = self.cluster.node_ports(port.context("the Service has no NodePort")?, excluded_nodes);
         for address in &addresses {
             // kube-proxy opens a NodePort a moment after the room is Ready.
             let connected = || async {
                 let attempt = timeout(CONNECTS_WITHIN, TcpStream::connect(address)).await;
                 Ok(attempt
-                    .map_err(|late| late.to_string())
-                    .and_then(|made| made.map_err(|why| why.to_string()))
+                    .map_err(|elapsed| elapsed.to_string())
+                    .and_then(|result| result.map_err(|error| error.to_string()))
                     .map(drop))
             };
             self.cluster.until(&format!("{address} accepts connections"), OPENS_WITHIN, connected).await?;
@@ -188,54 +195,56 @@ impl Room<'_> {
         Ok(addresses)
     }
 
-    /// Waits until the status reports exactly this many nodes, all ready and none terminating, and
-    /// the room is Ready.
-    pub async fn wait_nodes(&self, nodes: u64, within: Duration) -> Result<()> {
+    /// Waits until the room is Ready and has exactly `nodes` chat nodes, all ready and none terminating.
+    pub async fn wait_nodes(&self, nodes: u64, time_limit: Duration) -> Result<()> {
         self.cluster
-            .until(&format!("the room has exactly {nodes} nodes, all ready"), within, || async {
+            .until(&format!("the room has exactly {nodes} nodes, all ready"), time_limit, || async {
                 let room = self.get().await?;
                 let status = &room["status"];
                 let [replicas, ready, stopping] = ["replicas", "readyReplicas", "terminatingReplicas"]
                     .map(|key| status[key].as_u64().unwrap_or_default());
                 let current = status["observedGeneration"] == room["metadata"]["generation"];
-                let arrived = current && (replicas, ready, stopping) == (nodes, nodes, 0);
+                let has_converged = current && (replicas, ready, stopping) == (nodes, nodes, 0);
                 let now =
                     || format!("{ready} of {replicas} ready, {stopping} terminating: {}", status["message"]);
-                Ok(if arrived { Ok(()) } else { Err(now()) })
+                Ok(if has_converged { Ok(()) } else { Err(now()) })
             })
             .await?;
-        self.wait_ready(within).await
+        self.wait_ready(time_limit).await
     }
 
-    /// Waits until the operator has nothing left to do for the room, such as the rest of a rollout.
-    pub async fn wait_reconciled(&self, within: Duration) -> Result<()> {
+    /// Waits until the operator has finished reconciling the room's current spec, including any rollout.
+    pub async fn wait_reconciled(&self, time_limit: Duration) -> Result<()> {
         self.cluster
-            .until("the room is no longer Reconciling", within, || async {
+            .until("the room is no longer Reconciling", time_limit, || async {
                 let room = self.get().await?;
                 let is_current = room["status"]["observedGeneration"] == room["metadata"]["generation"];
-                let left = condition(&room, "Reconciling").map(|found| found.message);
-                Ok(match left {
+                let pending = condition(&room, "Reconciling").map(|found| found.message);
+                Ok(match pending {
                     None if is_current => Ok(()),
-                    left => Err(left.unwrap_or_else(|| "the status is that of an earlier spec".to_owned())),
+                    pending => {
+                        Err(pending
+                            .unwrap_or_else(|| "the status describes an earlier generation".to_owned()))
+                    }
                 })
             })
             .await
     }
 
-    /// Runs kubectl in the room's namespace, with time to wait for something.
+    /// Runs kubectl in the room's namespace. The timeout is long enough for `kubectl wait`.
     pub async fn kubectl(&self, args: &[&str]) -> Result<String> {
         self.cluster
             .run("kubectl", &[args, &["--namespace", self.namespace]].concat(), Duration::from_secs(120))
             .await
     }
 
-    /// Merges fields into the spec.
+    /// Applies a JSON merge patch to the room's spec.
     pub async fn patch(&self, spec: Value) -> Result<()> {
         let patch = json!({"spec": spec}).to_string();
         self.kubectl(&["patch", "chatroom", self.name, "--type=merge", "--patch", &patch]).await.map(drop)
     }
 
-    /// Installs or upgrades the room's release as a pipeline does.
+    /// Installs or upgrades the room's Helm release and waits for the rollout, like a deployment pipeline.
     pub async fn deploy(&self, values: &Value) -> Result<()> {
         let release = ["upgrade", "--install", self.name, "charts/chatroom", "--namespace", self.namespace];
         let values = values.as_object().into_iter().flatten();
@@ -245,28 +254,29 @@ impl Room<'_> {
         self.wait_rolled_out().await
     }
 
-    /// Waits as the documentation tells pipelines to.
+    /// Waits for the `RolledOut` condition with `kubectl wait`, as the documentation recommends for
+    /// pipelines.
     pub async fn wait_rolled_out(&self) -> Result<()> {
         let room = format!("chatroom/{}", self.name);
         self.kubectl(&["wait", &room, "--for=condition=RolledOut", "--timeout=110s"]).await.map(drop)
     }
 
-    /// Waits until the value at a JSON pointer of the room is this one.
-    pub async fn wait_value(&self, pointer: &str, value: Value, within: Duration) -> Result<()> {
+    /// Waits until the ChatRoom's field at the JSON pointer `pointer` equals `value`.
+    pub async fn wait_value(&self, pointer: &str, value: Value, time_limit: Duration) -> Result<()> {
         self.cluster
-            .until(&format!("{pointer} of the room is {value}"), within, || async {
+            .until(&format!("{pointer} of the room is {value}"), time_limit, || async {
                 let found = self.get().await?.pointer(pointer).cloned().unwrap_or_default();
                 Ok(if found == value { Ok(()) } else { Err(found.to_string()) })
             })
             .await
     }
 
-    /// The pods of the room's chat nodes.
+    /// Returns the pods of the room's chat nodes.
     pub async fn pods(&self) -> Result<Vec<Value>> {
         self.pods_of("chat-node").await
     }
 
-    /// The room's pods of one app: `chat-node` or `chat-store`.
+    /// Returns the room's pods whose `app.kubernetes.io/name` label is `app` (`chat-node` or `chat-store`).
     pub async fn pods_of(&self, app: &str) -> Result<Vec<Value>> {
         let selector = format!("app.kubernetes.io/name={app},chatroom.dev/room={}", self.name);
         self.cluster.objects("/api/v1/…/pods", self.namespace, &selector).await
@@ -277,13 +287,13 @@ impl Room<'_> {
         self.cluster.object("/api/v1/…/pods", self.namespace, &pod).await
     }
 
-    /// The number of the Kubernetes node that the room's first pod runs on.
+    /// Returns the index of the Kubernetes node that runs the room's first pod.
     pub async fn pod_node(&self) -> Result<usize> {
         node_of(&self.pod().await?)
     }
 }
 
-/// The names of the rooms in a namespace that are Ready.
+/// Returns the names of the Ready rooms in `namespace`.
 pub async fn ready_rooms(cluster: &Cluster, namespace: &str) -> Result<Vec<String>> {
     let rooms = cluster.objects("/apis/chatroom.dev/v1alpha1/…/chatrooms", namespace, "").await?;
     let ready =
@@ -291,7 +301,7 @@ pub async fn ready_rooms(cluster: &Cluster, namespace: &str) -> Result<Vec<Strin
     Ok(ready.filter_map(|room| Some(room["metadata"]["name"].as_str()?.to_owned())).collect())
 }
 
-/// The number of the Kubernetes node that a pod runs on.
+/// Returns the index of the Kubernetes node that runs `pod`.
 pub fn node_of(pod: &Value) -> Result<usize> {
     let name = pod["spec"]["nodeName"].as_str().unwrap_or_default();
     match name.strip_prefix("node").and_then(|number| number.parse().ok()) {

@@ -1,4 +1,5 @@
-//! The pods behind a Service, as a load balancer uses them that sends each connection directly to a pod.
+//! Tracks the ready pods of a Service, so that clients can connect to pods directly as some load balancers
+//! do.
 
 use std::{
     collections::BTreeMap,
@@ -16,17 +17,19 @@ use tokio::{
 
 use crate::cluster::Cluster;
 
-/// IRC port of a chat node.
+/// Port on which a chat node accepts IRC connections.
 const IRC: u16 = 6667;
 
-/// The ready pods behind a Service. The list does not change while the API server is down.
+/// Returns a continuously updated list of the ready pods of a Service.
+///
+/// The list keeps its last value while the API server is down.
 pub fn pods_behind(cluster: &Cluster, namespace: &str, service: &str) -> Endpoints {
-    let (sender, known) = watch::channel(Vec::new());
+    let (sender, receiver) = watch::channel(Vec::new());
     let (cluster, namespace, service) = (cluster.clone(), namespace.to_owned(), service.to_owned());
     tokio::spawn(async move {
         let follow_always = async {
             loop {
-                // A watch ends from time to time, and when the API server does: start it again.
+                // Restart the watch when it ends, which happens periodically and when the API server stops.
                 follow(&cluster, &namespace, &service, &sender).await.ok();
                 sleep(Duration::from_millis(500)).await;
             }
@@ -36,10 +39,11 @@ pub fn pods_behind(cluster: &Cluster, namespace: &str, service: &str) -> Endpoin
             () = follow_always => {}
         }
     });
-    Endpoints::following(known)
+    Endpoints::following(receiver)
 }
 
-/// Output format of one EndpointSlice: its name, then `address=pod=ready` for each endpoint.
+/// kubectl output template for an EndpointSlice. Prints its name, followed by `address=pod=ready` for each
+/// endpoint.
 const COLUMNS: &str = "jsonpath={.metadata.name}{range .endpoints[*]} \
      {.addresses[0]}={.targetRef.name}={.conditions.ready}{end}{\"\\n\"}";
 

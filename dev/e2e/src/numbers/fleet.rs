@@ -1,4 +1,4 @@
-//! Memory and restart of an operator with a thousand rooms.
+//! Measures the memory usage and restart time of an operator that manages a thousand rooms.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -9,22 +9,23 @@ use super::{NAMESPACE, pss_of};
 use crate::{cluster::Cluster, room::OPERATOR_NAMESPACE};
 
 pub const ROOMS: usize = 1000;
-/// Time in which the operator must have created the objects of every room.
+/// Timeout for creating, reconciling or deleting all rooms.
 const CREATED_WITHIN: Duration = Duration::from_secs(600);
-/// Time after a restart until the memory is measured.
+/// How long to wait after the operator's restart before measuring its memory usage.
 const SETTLED_AFTER: Duration = Duration::from_secs(30);
 const SELECTOR: &str = "app.kubernetes.io/name=chatroom-operator";
 
 pub struct Fleet {
-    /// Time from the deletion of the operator's pod until its successor has reconciled every room.
+    /// Time from deleting the operator's pod until the new pod has reconciled every room.
     pub restart: Duration,
-    /// Proportional set size of the operator after that, in bytes.
+    /// Proportional set size (PSS) of the restarted operator, in bytes.
     pub memory: u64,
 }
 
-/// Creates the rooms, restarts the operator, and removes the rooms.
+/// Measures the operator's restart time and memory usage with `ROOM_COUNT` rooms, and deletes the rooms
+/// afterwards.
 ///
-/// The rooms are scaled to zero, since a host for tests cannot run that many nodes.
+/// The rooms have zero replicas, because a test host cannot run that many chat nodes.
 pub async fn measure(cluster: &Cluster) -> Result<Fleet> {
     let mut rooms = format!("apiVersion: v1\nkind: Namespace\nmetadata: {{name: {NAMESPACE}}}\n");
     for number in 0..ROOMS {
@@ -65,13 +66,14 @@ spec:
     let restart = start.elapsed();
     sleep(SETTLED_AFTER).await;
     let memory = pss_of("operator")?;
-    ensure!(memory > 0, "no operator runs");
+    ensure!(memory > 0, "no operator process is running");
     let delete = ["delete", "namespace", NAMESPACE, "--wait", "--timeout=600s"];
     cluster.run("kubectl", &delete, CREATED_WITHIN).await?;
     Ok(Fleet { restart, memory })
 }
 
-/// Number of successful reconciles since the start of the only operator.
+/// Returns the number of successful reconciliations since the operator started. Assumes a single operator
+/// pod.
 async fn reconciles(cluster: &Cluster) -> Result<usize> {
     let name = "jsonpath={.items[0].metadata.name}";
     let pods = ["get", "pods", "--namespace", OPERATOR_NAMESPACE, "--selector", SELECTOR, "--output", name];
@@ -81,5 +83,8 @@ async fn reconciles(cluster: &Cluster) -> Result<usize> {
     let count = metrics
         .lines()
         .find_map(|line| line.strip_prefix("chatroom_operator_reconciles_total{outcome=\"ok\"} "));
-    count.context("the operator has reconciled nothing")?.parse().context("no number")
+    count
+        .context("the operator has reconciled nothing")?
+        .parse()
+        .context("the reconcile counter is not a number")
 }

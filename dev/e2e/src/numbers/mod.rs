@@ -1,5 +1,5 @@
-//! Measures sizes, start times, memory and pauses of a room for docs/benchmarks.md. Nothing here is
-//! asserted.
+//! Measures image sizes, startup times, memory usage and client pauses for docs/benchmarks.md. The results
+//! are only reported, not asserted.
 
 use std::{fmt::Write as _, fs, path::Path, process::Command, time::Duration};
 
@@ -14,14 +14,13 @@ mod timeline;
 
 use timeline::{STAGES, Timeline};
 
-/// Number of rooms that are started to measure the cost of each.
+/// Number of rooms that are started to measure the startup time and memory usage per room.
 const ROOMS: usize = 10;
 /// How long API writes are counted while the cluster is idle.
 const IDLE_PERIOD: Duration = Duration::from_secs(120);
 const NAMESPACE: &str = "numbers";
 
-/// Runs all measurements on a freshly started cluster; returns their part of the
-/// page in Markdown.
+/// Runs all measurements on a freshly started cluster and returns the results as Markdown.
 pub async fn measure(world: &mut World) -> Result<String> {
     let mut page = String::from(
         "## Start and memory\n\nMeasured by `cargo xtask numbers`. Times are wall-clock; memory is the proportional set size (PSS).\n",
@@ -74,7 +73,7 @@ fn compressed(program: &Path) -> Result<u64> {
     Ok(output.stdout.len() as u64)
 }
 
-#[expect(clippy::cast_precision_loss, reason = "for people")]
+#[expect(clippy::cast_precision_loss, reason = "only used for display")]
 pub fn mib(bytes: u64) -> String {
     format!("{:.1}", bytes as f64 / 1_048_576.0)
 }
@@ -87,15 +86,15 @@ async fn rooms(page: &mut String, world: &World) -> Result<()> {
     let cluster = &world.cluster;
     cluster.kubectl(&["create", "namespace", NAMESPACE]).await?;
     let mut times = Vec::new();
-    let mut parts = Vec::new();
+    let mut stage_times = Vec::new();
     let mut timeline = Timeline::begin(cluster, NAMESPACE)?;
     let memory_before = cluster_memory(cluster).await?;
     for number in 0..ROOMS {
         let start = Instant::now();
         cluster.apply(&room(number, &world.node_image)).await?;
-        let taken = timeline.of(&format!("room{number}"), start).await?;
-        times.push(taken.iter().sum::<Duration>());
-        parts.push(taken);
+        let durations = timeline.of(&format!("room{number}"), start).await?;
+        times.push(durations.iter().sum::<Duration>());
+        stage_times.push(durations);
     }
     drop(timeline);
     times.sort_unstable();
@@ -107,13 +106,17 @@ async fn rooms(page: &mut String, world: &World) -> Result<()> {
         &text,
     );
     for (stage, name) in STAGES.iter().enumerate() {
-        let mut taken: Vec<Duration> = parts.iter().map(|part| part[stage]).collect();
-        taken.sort_unstable();
-        row(page, &format!("– of it: {name}"), &format!("median {}", seconds(taken[taken.len() / 2])));
+        let mut durations: Vec<Duration> = stage_times.iter().map(|part| part[stage]).collect();
+        durations.sort_unstable();
+        row(
+            page,
+            &format!("– of it: {name}"),
+            &format!("median {}", seconds(durations[durations.len() / 2])),
+        );
     }
     sleep(Duration::from_secs(20)).await;
     let memory_after = cluster_memory(cluster).await?;
-    let each = memory_after.saturating_sub(memory_before) / ROOMS as u64;
+    let memory_per_room = memory_after.saturating_sub(memory_before) / ROOMS as u64;
     row(page, "memory of an idle chat node", &format!("{} MiB", mib(pss_of("chat-node")?)));
     row(
         page,
@@ -123,9 +126,9 @@ async fn rooms(page: &mut String, world: &World) -> Result<()> {
     row(
         page,
         "memory of the cluster per additional room, with its pod's shim and pause container",
-        &format!("{} MiB", mib(each)),
+        &format!("{} MiB", mib(memory_per_room)),
     );
-    if let Some(fit) = (1u64 << 30).checked_div(each) {
+    if let Some(fit) = (1u64 << 30).checked_div(memory_per_room) {
         row(page, "single-node rooms per GiB", &fit.to_string());
     }
     let writes = writes_while_idle(cluster).await?;
@@ -149,7 +152,7 @@ spec:
     )
 }
 
-/// Total memory that `devcluster status` reports, in bytes.
+/// Returns the cluster's total memory usage in bytes, as reported by `devcluster status`.
 async fn cluster_memory(cluster: &Cluster) -> Result<u64> {
     let status = cluster.devcluster(&["status"]).await?;
     let total = status
@@ -165,7 +168,7 @@ async fn cluster_memory(cluster: &Cluster) -> Result<u64> {
     Ok(total.context("`devcluster status` prints no total")? << 20)
 }
 
-/// Mean PSS of all processes with this name, in bytes.
+/// Returns the mean proportional set size (PSS), in bytes, of all processes named `name`.
 fn pss_of(name: &str) -> Result<u64> {
     let mut all = Vec::new();
     for entry in fs::read_dir("/proc")?.flatten() {
@@ -173,7 +176,7 @@ fn pss_of(name: &str) -> Result<u64> {
         if read("comm").trim() != name {
             continue;
         }
-        // Only root may see the memory of another user's process.
+        // Only root can read the memory statistics of another user's process.
         let mut cat = Command::new("cat");
         cat.arg(entry.path().join("smaps_rollup"));
         let rollup = String::from_utf8(host::root::elevated(cat).output()?.stdout)?;
@@ -185,7 +188,8 @@ fn pss_of(name: &str) -> Result<u64> {
     Ok(all.iter().sum::<u64>() / (all.len() as u64).max(1))
 }
 
-/// API writes while no room changes, by verb and resource.
+/// Counts the API server's write requests during `IDLE_PERIOD`. Returns one formatted count per verb and
+/// resource.
 async fn writes_while_idle(cluster: &Cluster) -> Result<Vec<String>> {
     let before = write_counts(cluster).await?;
     sleep(IDLE_PERIOD).await;
@@ -197,7 +201,8 @@ async fn writes_while_idle(cluster: &Cluster) -> Result<Vec<String>> {
     Ok(grown.collect())
 }
 
-/// The API server's counters of write requests, for the kinds that the operator writes.
+/// Returns the API server's write request counters for the resources that the operator writes, by verb and
+/// resource.
 async fn write_counts(cluster: &Cluster) -> Result<Vec<(String, u64)>> {
     const KINDS: [&str; 8] = [
         "chatrooms",

@@ -1,5 +1,5 @@
-//! Measures the pauses that clients see during operations on multi-node rooms, by running the
-//! scenarios of these operations.
+//! Measures how long clients wait for acknowledgements during operations such as scaling and rollouts, by
+//! running the multi-node scenarios.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -8,7 +8,7 @@ use clients::{client::SEND_INTERVAL, group::Pause};
 
 use crate::scenarios::{self, Pauses, Selection, World};
 
-/// In the order of [`scenarios::ALL`].
+/// Names of the scenarios that are measured on the stateless room, in the order of [`scenarios::ALL`].
 const STATELESS: [&str; 11] = [
     "stateless_room_becomes_ready",
     "scaled_up_and_down",
@@ -59,10 +59,10 @@ pub(super) async fn measure(page: &mut String, world: &mut World) -> Result<()> 
 }
 
 async fn table(page: &mut String, world: &mut World, room: &str, operations: &[&str]) -> Result<()> {
-    let chosen = Selection::named(operations).scenarios()?;
+    let selected = Selection::named(operations).scenarios()?;
     world.pauses.clear();
-    let outcome = scenarios::run(world, chosen).await?;
-    ensure!(outcome.failed.is_empty(), "a scenario failed, so its pauses mean nothing");
+    let outcome = scenarios::run(world, selected).await?;
+    ensure!(outcome.failed.is_empty(), "a scenario failed, so the measured pauses are invalid");
     let _ = writeln!(
         page,
         "\n{room}:\n\n| operation | clients disconnected | pause of connected clients: median, longest | of clients that \
@@ -78,9 +78,9 @@ async fn table(page: &mut String, world: &mut World, room: &str, operations: &[&
     Ok(())
 }
 
-fn column(pauses: &[Pause], belongs: impl Fn(&Pause) -> bool) -> String {
+fn column(pauses: &[Pause], is_included: impl Fn(&Pause) -> bool) -> String {
     let mut longest: Vec<Duration> =
-        pauses.iter().filter(|pause| belongs(pause)).map(|pause| pause.longest).collect();
+        pauses.iter().filter(|pause| is_included(pause)).map(|pause| pause.longest).collect();
     longest.sort_unstable();
     match longest.last() {
         None => "–".to_owned(),

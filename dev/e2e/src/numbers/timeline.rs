@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::cluster::Cluster;
 
-/// The stages of a room's start, in order; each begins at the end of the previous one.
+/// Descriptions of the stages of a room's startup, in order. Each stage starts when the previous stage ends.
 pub(super) const STAGES: [&str; 6] = [
     "apply returns, the operator creates the objects, the PersistentVolumeClaim exists",
     "a Kubernetes node is selected and the volume is provisioned on it",
@@ -23,7 +23,7 @@ pub(super) const STAGES: [&str; 6] = [
     "the endpoint is published, the operator reads the node's status and writes `Ready`",
 ];
 
-/// A kind to watch, and the line that is printed for each event.
+/// Resource name and JSONPath output template for watching PersistentVolumeClaims with kubectl.
 const CLAIMS: (&str, &str) = ("pvc", "claim {.metadata.name} {.status.phase}");
 const PODS: (&str, &str) = (
     "pods",
@@ -33,7 +33,7 @@ const PODS: (&str, &str) = (
 const ROOMS: (&str, &str) =
     ("chatrooms", r#"room {.metadata.name} {.status.conditions[?(@.type=="Ready")].status}"#);
 
-/// Watches the rooms of a namespace and records when each room reached each stage.
+/// Watches the rooms in a namespace and records when each room completes each startup stage.
 pub(super) struct Timeline {
     lines: mpsc::Receiver<(Instant, String)>,
     watches: Vec<JoinHandle<()>>,
@@ -52,8 +52,8 @@ impl Timeline {
     pub(super) fn begin(cluster: &Cluster, namespace: &str) -> Result<Self> {
         let (sender, lines) = mpsc::channel(1024);
         let mut watches = Vec::new();
-        for (kind, words) in [CLAIMS, PODS, ROOMS] {
-            let output = format!("jsonpath={words}{{\"\\n\"}}");
+        for (kind, template) in [CLAIMS, PODS, ROOMS] {
+            let output = format!("jsonpath={template}{{\"\\n\"}}");
             let args = ["get", kind, "--namespace", namespace, "--watch", "--output", &output];
             let mut child = cluster.spawn("kubectl", &args)?;
             let stdout = child.stdout.take().context("kubectl's output is piped")?;
@@ -71,7 +71,7 @@ impl Timeline {
         Ok(Self { lines, watches, reached: BTreeMap::new() })
     }
 
-    /// Waits until the room is Ready; returns the duration of each stage.
+    /// Waits until `room` is Ready, and returns the duration of each startup stage.
     pub(super) async fn of(&mut self, room: &str, start: Instant) -> Result<[Duration; STAGES.len()]> {
         let last = (room.to_owned(), STAGES.len() - 1);
         let deadline = Instant::now() + Duration::from_secs(120);
@@ -96,7 +96,8 @@ impl Timeline {
     }
 }
 
-/// The room, and the stage that it has reached according to this line.
+/// Parses a line of watch output into a room name and the index of the startup stage that the room has
+/// completed.
 fn stage(line: &str) -> Option<(String, usize)> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let (room, stage) = match words[..] {

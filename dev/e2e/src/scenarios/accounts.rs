@@ -13,7 +13,7 @@ const NAME: &str = "club";
 const SECRET: &str = "club-accounts";
 const WITHIN: Duration = Duration::from_secs(90);
 const ANSWER: Duration = Duration::from_secs(10);
-/// The kubelet brings a changed Secret to the pods within about a minute.
+/// Timeout for an updated Secret to reach the pods. The kubelet takes up to about a minute.
 const SECRET_ARRIVES: Duration = Duration::from_secs(150);
 
 fn secret(namespace: &str, ann: &str, ben: &str) -> String {
@@ -25,15 +25,17 @@ fn secret(namespace: &str, ann: &str, ben: &str) -> String {
     .to_string()
 }
 
-/// Connects with a nick and its password; `None` if the node refuses them, or does not know the account.
-/// After ten refusals, it refuses every password for a while.
+/// Connects to a chat node and signs in. Returns `None` if the password is rejected or the account does not
+/// exist.
+///
+/// After ten failed attempts, the chat node temporarily rejects every password.
 pub(super) async fn sign_in(address: SocketAddr, nick: &str, password: &str) -> Result<Option<Connection>> {
     let mut connection = Connection::open(address, ANSWER).await?;
     for line in [format!("PASS {password}"), format!("NICK {nick}"), format!("USER {nick} 0 * :{nick}")] {
         connection.send(&line).await?;
     }
-    let answer = connection.reply(&["001", "433", "464", "900"], ANSWER).await?;
-    Ok((answer.verb == "900").then_some(connection))
+    let reply = connection.reply(&["001", "433", "464", "900"], ANSWER).await?;
+    Ok((reply.verb == "900").then_some(connection))
 }
 
 pub(super) async fn administrators_manage_accounts(world: &mut World) -> Result<String> {

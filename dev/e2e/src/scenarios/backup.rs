@@ -1,5 +1,7 @@
-//! Backup and restore of a stateful room, with the commands of docs/backup.md. The development
-//! cluster has no volume snapshots: a directory is copied while the node's process stands still.
+//! Backup and restore of a stateful room, using the commands in docs/backup.md.
+//!
+//! The development cluster has no volume snapshots, so the volume's directory is copied while the chat node
+//! is suspended with SIGSTOP.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -15,16 +17,20 @@ use super::{
 use crate::room::{Log, RoomSpec, condition, node_of};
 
 const WITHIN: Duration = Duration::from_secs(180);
-/// Name of the room, of the volume with the copy, and of its StorageClass.
+/// Name shared by the room, the PersistentVolume that holds its copied data, and that volume's StorageClass.
 const NAME: &str = "archive";
 const CHANNEL: &str = "#archive";
 const COPY: &str = "/var/lib/volumes/archive";
 const MESSAGES: usize = 50;
 
-/// Prints each node with its state and membership; then since when a node is missing or behind.
+/// kubectl output template that prints the state and membership of each chat node, followed by
+/// `redundancyLostSince`.
 const NODES: &str = r#"jsonpath={range .status.nodes[*]}{.pod}{" "}{.state}{" "}{.membership}{"\n"}{end}{.status.guarantees.redundancyLostSince}"#;
 
-/// A volume with the copy, and the claim of the first node for it. In place of a `dataSource`.
+/// Returns manifests for a PersistentVolume that holds the copied data, and a PVC that binds it to the first
+/// chat node.
+///
+/// This substitutes for a PVC with a `dataSource`.
 fn restored_volume(namespace: &str, kubernetes_node: usize) -> String {
     format!(
         "apiVersion: v1
@@ -53,9 +59,9 @@ spec:
     )
 }
 
-async fn say(client: &mut Connection, what: &str) -> Result<()> {
+async fn say(client: &mut Connection, prefix: &str) -> Result<()> {
     for number in 0..MESSAGES {
-        let text = format!("{what} {number}");
+        let text = format!("{prefix} {number}");
         client.send(&format!("PRIVMSG {CHANNEL} :{text}")).await?;
         client.message(&text, WITHIN).await?;
     }
@@ -66,14 +72,14 @@ async fn texts(address: SocketAddr, nick: &str) -> Result<Vec<String>> {
     Ok(history::whole(address, CHANNEL, nick).await?.into_iter().map(|message| message.text).collect())
 }
 
-/// Waits until no pod and no claim of the room exists.
+/// Waits until all pods and PVCs of the room have been deleted.
 async fn wait_until_gone(world: &World) -> Result<()> {
     let namespace = world.namespace;
     let selector = format!("chatroom.dev/room={NAME}");
     let list = ["get", "pods,pvc", "--namespace", namespace, "--selector", &selector, "--output", "name"];
     world
         .cluster
-        .until("the pods and claims of the deleted room are gone", WITHIN, || async {
+        .until("the pods and PVCs of the deleted room are gone", WITHIN, || async {
             let left = world.cluster.kubectl(&list).await?;
             Ok(if left.is_empty() { Ok(()) } else { Err(left) })
         })
@@ -83,7 +89,7 @@ async fn wait_until_gone(world: &World) -> Result<()> {
 pub(super) async fn room_is_restored_from_one_volume(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
     let spec = RoomSpec { name: NAME, log: Log::Replicated, replicas: Some(3), ..room_spec(world) };
-    // A channel ends with its last member, unless the room declares it.
+    // A channel is deleted when its last member leaves, unless the room's spec declares it.
     let manifest = spec.manifest().replace("'#lounge'", &format!("'{CHANNEL}'"));
     world.cluster.apply(&manifest).await?;
     let room = world.room(namespace, NAME);
@@ -112,7 +118,7 @@ pub(super) async fn room_is_restored_from_one_volume(world: &mut World) -> Resul
     copied?;
     say(&mut client, "lost").await?;
 
-    // Nothing is left of the room but the copy.
+    // Delete the room, so that only the copy of its volume remains.
     let delete = ["delete", "chatroom", NAME, "--namespace", namespace, "--wait", "--timeout=60s"];
     world.cluster.kubectl(&delete).await?;
     wait_until_gone(world).await?;

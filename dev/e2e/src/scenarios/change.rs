@@ -1,4 +1,4 @@
-//! Changes of the room's spec while clients use it.
+//! Scenarios that change a room's spec while clients are connected.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use super::{
 use crate::room::{NAME, OPERATOR_NAMESPACE, RoomSpec};
 
 const WITHIN: Duration = Duration::from_secs(90);
-/// Memory limit of the room after the last edit during its rollout.
+/// Memory limit that the final edit in `edited_during_rollout` sets.
 const LAST_LIMIT: &str = "320Mi";
 
-/// The room's spec after the scenarios of this module.
+/// Returns the spec of the single-node room with a changed topic.
 pub(super) fn changed_spec(world: &World) -> RoomSpec {
     RoomSpec { topic: "Changed".into(), replicas: Some(1), ..room_spec(world) }
 }
@@ -39,10 +39,10 @@ pub(super) async fn settings_change(world: &mut World) -> Result<String> {
     Ok(found)
 }
 
-/// Builds another image of the same program, which differs in one added file.
-pub(super) async fn build_another_image(world: &World, mark: &str) -> Result<String> {
-    let file = std::env::temp_dir().join(format!("chatroom-e2e-{}-{mark}", std::process::id()));
-    std::fs::write(&file, mark)?;
+/// Builds a distinct chat node image from the same binary, by adding a file that contains `marker`.
+pub(super) async fn build_another_image(world: &World, marker: &str) -> Result<String> {
+    let file = std::env::temp_dir().join(format!("chatroom-e2e-{}-{marker}", std::process::id()));
+    std::fs::write(&file, marker)?;
     let inside = format!("{}=/etc/mark", file.display());
     let image = world.cluster.image("chat-node", &world.programs.chat_node, &[inside]).await;
     std::fs::remove_file(&file)?;
@@ -162,7 +162,7 @@ pub(super) async fn room_is_deleted(world: &mut World) -> Result<String> {
     delete_leaves_nothing(world, NAME).await
 }
 
-/// Deletes the last room of the namespace, and waits until all of its objects are gone.
+/// Deletes `room` and waits until all of its objects are gone. The namespace must contain no other room.
 pub(super) async fn delete_leaves_nothing(world: &World, room: &str) -> Result<String> {
     let namespace = world.namespace;
     world

@@ -4,24 +4,24 @@ use anyhow::{Result, bail};
 
 use super::World;
 
-/// The expected phase of the pod at its end.
+/// The phase in which a pod is expected to terminate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PodPhase {
     Succeeded,
     Failed,
 }
 
-/// Runs `chat-node check` in a pod of the rooms' namespace; returns its output, or an error if the
-/// pod ends in another phase.
+/// Runs `chat-node check` in a new pod and returns its output. Fails if the pod does not reach
+/// `expected_phase`.
 pub(super) async fn run_check_pod(
     world: &World,
     name: &str,
-    check: &[&str],
-    end: PodPhase,
+    check_args: &[&str],
+    expected_phase: PodPhase,
 ) -> Result<String> {
     let namespace = world.namespace;
     let image = &world.node_image;
-    let args: String = check.iter().map(|arg| format!(", '{arg}'")).collect();
+    let args: String = check_args.iter().map(|arg| format!(", '{arg}'")).collect();
     let pod = format!(
         "apiVersion: v1
 kind: Pod
@@ -39,13 +39,13 @@ spec:
 "
     );
     world.cluster.apply(&pod).await?;
-    let reached = format!("--for=jsonpath={{.status.phase}}={end:?}");
+    let reached = format!("--for=jsonpath={{.status.phase}}={expected_phase:?}");
     let target = format!("pod/{name}");
     let wait = ["wait", &target, "--namespace", namespace, &reached, "--timeout=60s"];
     let waited = world.cluster.kubectl(&wait).await;
     let output = world.cluster.kubectl(&["logs", name, "--namespace", namespace]).await?;
     if let Err(error) = waited {
-        bail!("pod {name} did not reach the phase {end:?}: {error:#}; its output:\n{output}");
+        bail!("pod {name} did not reach the phase {expected_phase:?}: {error:#}; its output:\n{output}");
     }
     world.cluster.kubectl(&["delete", &target, "--namespace", namespace]).await?;
     Ok(output)

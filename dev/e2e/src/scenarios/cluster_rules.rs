@@ -1,5 +1,8 @@
-//! Clusters whose administrators have rules for pods: the cluster chooses their users, as OpenShift
-//! does, a quota refuses them, and a policy adds a sidecar, as a service mesh does.
+//! Scenarios for clusters that enforce policies on pods:
+//!
+//! - The cluster assigns user IDs, as OpenShift does.
+//! - A ResourceQuota rejects pods.
+//! - An admission policy injects a sidecar, as a service mesh does.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -20,7 +23,7 @@ use crate::room::{Log, OPERATOR_NAMESPACE, Room, RoomSpec};
 
 const WITHIN: Duration = Duration::from_secs(120);
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
-/// A user from the range that a namespace of OpenShift gets.
+/// A user ID from the range that OpenShift assigns to namespaces.
 const ASSIGNED_USER: u64 = 1_000_650_000;
 const USERS: &str = "e2e-users";
 const QUOTA: &str = "e2e-quota";
@@ -28,8 +31,10 @@ const MESH: &str = "e2e-mesh";
 const CHAT_NODES: &str = "app.kubernetes.io/name=chat-node";
 const SIDECAR_PORT: u16 = 15021;
 
-/// An API group that only OpenShift has; and policies that give pods the assigned user, and refuse those
-/// that choose another one.
+/// Manifests that make the cluster behave like OpenShift.
+///
+/// They add an API group that only OpenShift has. They also add admission policies that assign a user ID to
+/// pods and reject pods that request a different ID.
 const LIKE_OPENSHIFT: &str = r#"
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -80,8 +85,9 @@ fn labelled_namespace(name: &str, label: &str) -> String {
     format!("{{apiVersion: v1, kind: Namespace, metadata: {{name: {name}, labels: {{e2e: {label}}}}}}}")
 }
 
-/// Waits until a client can join the room and gets its own message. kube-proxy opens a NodePort a moment
-/// after the room is Ready.
+/// Checks that a client can join a channel and receive the echo of its own message.
+///
+/// Failures are retried, because kube-proxy opens the NodePort shortly after the room becomes Ready.
 async fn talk(room: Room<'_>) -> Result<()> {
     let address = *room.irc_addresses(&[]).await?.first().context("no Kubernetes node")?;
     let attempt = || async {
@@ -94,15 +100,16 @@ async fn talk(room: Room<'_>) -> Result<()> {
     room.cluster.until("a client gets its own message", ANSWERED_WITHIN, attempt).await
 }
 
-/// Waits until policies change a new pod. They take effect a moment after they are created.
-async fn wait_for_policy(world: &World, namespace: &str, is_changed: impl Fn(&Value) -> bool) -> Result<()> {
+/// Waits until a new admission policy takes effect, by creating pods in dry-run mode until `is_mutated`
+/// returns true.
+async fn wait_for_policy(world: &World, namespace: &str, is_mutated: impl Fn(&Value) -> bool) -> Result<()> {
     let run = ["run", "probe", "--namespace", namespace, "--image", "none", "--restart", "Never"];
     let run = [&run[..], &["--labels", CHAT_NODES, "--dry-run=server", "--output", "json"]].concat();
     world
         .cluster
         .until("the policy is in force", WITHIN, || async {
             let pod: Value = serde_json::from_str(&world.cluster.kubectl(&run).await?)?;
-            Ok(if is_changed(&pod) { Ok(()) } else { Err("it does not change a new pod".into()) })
+            Ok(if is_mutated(&pod) { Ok(()) } else { Err("it does not change a new pod".into()) })
         })
         .await
 }
@@ -165,7 +172,8 @@ pub(super) async fn quota_refuses_the_pods(world: &mut World) -> Result<String> 
     Ok(String::new())
 }
 
-/// A policy that adds a sidecar with a port of its own to the pods of chat nodes.
+/// Returns the manifests of an admission policy that injects a sidecar into chat node pods. The sidecar
+/// listens on `SIDECAR_PORT`.
 fn sidecar_policy(image: &str) -> String {
     format!(
         r#"
@@ -225,14 +233,14 @@ pub(super) async fn mesh_adds_a_sidecar(world: &mut World) -> Result<String> {
     let pods = room.pods().await?;
     ensure!(pods.iter().all(has_sidecar), "a pod has no sidecar");
 
-    // The NetworkPolicy lets others reach the sidecar's port, and still none of the node's own.
+    // The NetworkPolicy must allow traffic to the sidecar's port, and still block the chat node's admin port.
     let address: IpAddr = pods[0]["status"]["podIP"].as_str().unwrap_or_default().parse()?;
     for (port, is_open) in [(SIDECAR_PORT, true), (9090, false)] {
         let target = SocketAddr::new(address, port).to_string();
         let check = [target.as_str(), "--timeout", "5"];
         let output = run_check_pod(world, "neighbour", &check, PodPhase::Failed).await?;
-        let is_refused = output.contains("cannot connect") || output.contains("timed out");
-        ensure!(is_refused != is_open, "port {port}: {output}");
+        let is_blocked = output.contains("cannot connect") || output.contains("timed out");
+        ensure!(is_blocked != is_open, "port {port}: {output}");
     }
     cluster.delete_namespaces(&[MESH]).await?;
     cluster.kubectl(&["delete", "mutatingadmissionpolicybinding,mutatingadmissionpolicy", MESH]).await?;

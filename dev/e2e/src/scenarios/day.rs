@@ -1,4 +1,4 @@
-//! A day of a platform team with one stateful room, in which people talk all the time.
+//! Simulates a day of operating a stateful room, while clients send messages continuously.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const NAMESPACE: &str = "day";
 const ELSEWHERE: &str = "day-restored";
 const WITHIN: Duration = Duration::from_secs(240);
 
-/// Deploys the room with these values beside the usual ones.
+/// Deploys the room's Helm chart with the given channels, adding this scenario's common settings to `values`.
 async fn deploy(room: Room<'_>, channels: &[&str], mut values: Value) -> Result<()> {
     let channels: Vec<_> = channels.iter().map(|name| json!({"name": name})).collect();
     values["chat"] = json!({"channels": channels, "history": {"maxMessages": 100_000}});
@@ -35,7 +35,7 @@ async fn deploy(room: Room<'_>, channels: &[&str], mut values: Value) -> Result<
     room.deploy(&values).await
 }
 
-/// Waits until three nodes serve with this image.
+/// Waits until all three chat nodes run `image` and the rollout is complete.
 async fn runs(room: Room<'_>, image: &str) -> Result<()> {
     let has_image = || async {
         let pods = room.pods().await?;
@@ -49,7 +49,7 @@ async fn runs(room: Room<'_>, image: &str) -> Result<()> {
 
 pub(super) async fn day_of_a_team(world: &mut World) -> Result<String> {
     world.cluster.grow(4).await?;
-    // A Kubernetes node that is off gets no images.
+    // Build the image first, because it cannot be loaded onto a Kubernetes node that is powered off.
     let next_image = build_another_image(world, "day").await?;
     let bucket = Bucket::start(world).await?;
     let cluster = world.cluster.clone();
@@ -64,15 +64,19 @@ pub(super) async fn day_of_a_team(world: &mut World) -> Result<String> {
     deploy(room, &["#lounge", "#news"], json!({"backup": {"to": bucket.place(), "schedule": "@yearly"}}))
         .await?;
     group.wait_progress(WITHIN).await?;
-    ensure!(group.reconnects() == 0, "a new channel or the backup's settings disconnected somebody");
+    ensure!(group.reconnects() == 0, "a new channel or the backup's settings disconnected a client");
 
     let operators = cluster.objects("/api/v1/…/pods", OPERATOR_NAMESPACE, OPERATOR_PODS).await?;
-    let needed = operators.iter().map(node_of).collect::<Result<Vec<_>>>()?;
+    let operator_nodes = operators.iter().map(node_of).collect::<Result<Vec<_>>>()?;
     let pods = room.pods().await?;
     let spare = |pod: &Value| {
-        Some((node_of(pod).ok().filter(|node| !needed.contains(node))?, pod["metadata"]["name"].clone()))
+        Some((
+            node_of(pod).ok().filter(|node| !operator_nodes.contains(node))?,
+            pod["metadata"]["name"].clone(),
+        ))
     };
-    let (machine, lost) = pods.iter().rev().find_map(spare).context("every pod is beside an operator")?;
+    let (machine, lost) =
+        pods.iter().rev().find_map(spare).context("every pod shares a Kubernetes node with the operator")?;
     cluster.devcluster(&["power-off", &machine.to_string()]).await?;
     let found = while_off(world, room, &mut group, &bucket, (machine, &lost), next_image).await;
     cluster.devcluster(&["power-on", &machine.to_string()]).await?;
@@ -87,7 +91,8 @@ pub(super) async fn day_of_a_team(world: &mut World) -> Result<String> {
     Ok(format!("{found}; {checked}"))
 }
 
-/// The part of the day in which a machine is dead, and nobody deletes its Kubernetes node.
+/// Runs a backup, a restore, an upgrade and a rollback while one Kubernetes node is powered off but not
+/// deleted.
 async fn while_off(
     world: &mut World,
     room: Room<'_>,

@@ -1,4 +1,4 @@
-//! Mistakes that must delete nothing: a pruned room, a lost store, a CRD that is rolled back.
+//! Scenarios in which a mistake must not destroy data: a pruned room, a lost store and a CRD rollback.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn spec(retain: &str) -> Value {
     })
 }
 
-/// Takes a backup, and returns its name.
+/// Takes a backup with a Job named `job`, and returns the backup's name.
 async fn back_up(room: Room<'_>, job: &str) -> Result<String> {
     start_backup(room, job).await?;
     room.wait_value("/status/lastBackup/job", job.into(), WITHIN).await?;
@@ -64,11 +64,11 @@ pub(super) async fn store_is_retained_and_its_loss_reported(world: &mut World) -
 
 pub(super) async fn says_that_the_crd_is_older(room: Room<'_>) -> Result<()> {
     let selector = format!("--field-selector=reason=CrdOutdated,involvedObject.name={}", room.name);
-    let says_so = || async {
+    let has_event = || async {
         let events = room.kubectl(&["get", "events", &selector]).await?;
         Ok(if events.contains("is older than this operator") { Ok(()) } else { Err(events) })
     };
-    room.cluster.until("an event says that the CRD is older", WITHIN, says_so).await
+    room.cluster.until("an event says that the CRD is older", WITHIN, has_event).await
 }
 
 pub(super) async fn older_crd_stops_the_operator(world: &mut World) -> Result<String> {
@@ -84,14 +84,14 @@ pub(super) async fn older_crd_stops_the_operator(world: &mut World) -> Result<St
     let set_versions = |crd: &Value| {
         let patch = json!({"spec": {"versions": crd["spec"]["versions"]}}).to_string();
         async move {
-            // Under helm's name, so that helm can upgrade the CRD later.
+            // Use Helm's field manager name, so that Helm can upgrade the CRD later.
             let args = ["patch", CRD, "--type=merge", "--field-manager=helm", "--patch-file=/dev/stdin"];
             cluster.kubectl_with_input(&args, &patch).await
         }
     };
 
     set_versions(&released).await?;
-    // Gives the operator a reason to write, perhaps before its cache knows of the rollback.
+    // Deleting the pods prompts the operator to write, possibly before its cache has seen the rollback.
     let reported = async {
         room.kubectl(&["delete", "pods", "--selector=chatroom.dev/room=annals", "--wait=false"]).await?;
         says_that_the_crd_is_older(room).await

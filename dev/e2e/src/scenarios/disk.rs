@@ -21,17 +21,17 @@ use crate::room::{NAME, RoomSpec, condition};
 
 const WITHIN: Duration = Duration::from_secs(90);
 
-/// Minimum number of used bytes in the segment that is damaged. With this many batches in it,
-/// damage in the middle cannot be taken for a torn write at the end.
+/// Minimum amount of data in the write-ahead log segment that the test corrupts.
+///
+/// With this much data, corruption in the middle cannot be mistaken for a torn write at the end.
 const ENOUGH_BYTES: usize = 64 << 10;
 
-/// Length of a segment without the zeros at its end.
+/// Returns the approximate length of a log segment without its trailing zero bytes.
 fn used_bytes(segment: &[u8]) -> usize {
     segment.iter().rposition(|&byte| byte != 0).unwrap_or_default()
 }
 
-/// A segment of the log on a Kubernetes node's disk, with a copy of the undamaged file on this
-/// machine.
+/// A write-ahead log segment file on a Kubernetes node, with an intact copy on this host.
 struct Segment {
     node: usize,
     path: String,
@@ -39,14 +39,15 @@ struct Segment {
 }
 
 impl Segment {
-    /// Finds the newest segment of the lounge's log with at least [`ENOUGH_BYTES`]; the pod must be
-    /// down.
+    /// Finds the latest log segment with more than [`MIN_SEGMENT_BYTES`] of data, and copies it to this host.
+    ///
+    /// The room's pod must not be running.
     async fn find(world: &World, node: usize) -> Result<Self> {
         let directory = volume_directory(world, &format!("data-{NAME}-0")).await?;
         let list = format!("ls {directory}/wal-* {directory}/*/wal-* 2>/dev/null | sort --reverse");
         let copy = std::env::temp_dir().join(format!("chatroom-e2e-{}-segment", std::process::id()));
         for path in run_on_kubernetes_node(world, node, &list).await?.lines().map(str::trim) {
-            // Root makes the copy, and this user reads and removes it.
+            // The copy is made as root, but the current user must be able to read and remove it.
             let user = fs::metadata("/proc/self")?.uid();
             let fetch = format!("install --owner={user} --mode=600 '{path}' '{}'", copy.display());
             run_on_kubernetes_node(world, node, &fetch).await?;
@@ -57,14 +58,14 @@ impl Segment {
         bail!("no log segment in {directory} has more than {ENOUGH_BYTES} used bytes")
     }
 
-    /// Flips one bit in the middle of the used bytes; returns its byte offset.
+    /// Flips one bit in the middle of the segment's data, and returns the offset of the corrupted byte.
     async fn flip_bit(&self, world: &World) -> Result<usize> {
         let mut bytes = fs::read(&self.copy)?;
         let middle = used_bytes(&bytes) / 2;
         bytes[middle] ^= 1;
         let broken = self.copy.with_extension("broken");
         fs::write(&broken, bytes)?;
-        // Writes into the existing file, which keeps its owner.
+        // Overwrite the existing file in place to preserve its owner.
         run_on_kubernetes_node(world, self.node, &format!("cat '{}' > '{}'", broken.display(), self.path))
             .await?;
         fs::remove_file(&broken)?;
@@ -78,10 +79,10 @@ impl Segment {
     }
 }
 
-/// The directory on a Kubernetes node that is the volume of a claim.
-pub(super) async fn volume_directory(world: &World, claim: &str) -> Result<String> {
+/// Returns the path of the directory that backs the PVC `pvc_name` on its Kubernetes node.
+pub(super) async fn volume_directory(world: &World, pvc_name: &str) -> Result<String> {
     let namespace = world.namespace;
-    let claim = world.cluster.json(&["get", "pvc", claim, "--namespace", namespace]).await?;
+    let claim = world.cluster.json(&["get", "pvc", pvc_name, "--namespace", namespace]).await?;
     let volume = claim["spec"]["volumeName"].as_str().context("the PersistentVolumeClaim has no volume")?;
     let volume = world.cluster.json(&["get", "pv", volume]).await?;
     let directory = ["local", "hostPath"].iter().find_map(|kind| volume["spec"][kind]["path"].as_str());
@@ -108,7 +109,7 @@ pub(super) async fn corrupt_log_is_reported(world: &mut World) -> Result<String>
     let gone = ["wait", &pod, "--namespace", namespace, "--for=delete", "--timeout=60s"];
     world.cluster.kubectl(&gone).await?;
     let segment = Segment::find(world, node).await?;
-    let at = segment.flip_bit(world).await?;
+    let offset = segment.flip_bit(world).await?;
     world.cluster.apply(&changed_spec(world).manifest()).await?;
     let name = format!("{NAME}-0");
     let words = [name.as_str(), "wal-", "is damaged at byte", "backup"];
@@ -125,14 +126,15 @@ pub(super) async fn corrupt_log_is_reported(world: &mut World) -> Result<String>
     ensure!(ready.reason == "Crashed", "the reason is {}, not Crashed: {}", ready.reason, ready.message);
     segment.restore(world).await?;
     let found = wait_recovered(world, before).await?;
-    Ok(format!("flipped a bit in byte {at}, and the room reported: {}; {found}", ready.message))
+    Ok(format!("flipped a bit in byte {offset}, and the room reported: {}; {found}", ready.message))
 }
 
-/// Name of a room on a small local volume, and of its volume and StorageClass.
+/// Name of the room in the full-disk scenario. Its PersistentVolume and StorageClass have the same name.
 const SMALL_VOLUME_ROOM: &str = "cellar";
 const VOLUME_PATH: &str = "/var/lib/volumes/cellar";
 const NODE: usize = 0;
-/// Size of the volume: what the rooms under test request. A log segment is an eighth of it.
+/// Size of the volume in MiB, equal to the storage request of the test rooms. A log segment takes an eighth
+/// of the volume.
 const VOLUME_MIB: u32 = 32;
 /// Number of clients that write large messages until the disk is full.
 const FLOODERS: usize = 12;
@@ -194,7 +196,7 @@ async fn fill_and_free(world: &World) -> Result<String> {
     let mut reader = guest(address, "reader").await?;
     reader.join(CHANNEL, WITHIN).await?;
 
-    // `dd` takes all free space, and fails when there is none left.
+    // `dd` fills all free space and then fails, which is expected.
     run_on_kubernetes_node(
         world,
         NODE,
@@ -205,9 +207,9 @@ async fn fill_and_free(world: &World) -> Result<String> {
     for number in 0..FLOODERS {
         flooders.spawn(async move { flood(address, number).await });
     }
-    let mut refusal = String::new();
+    let mut rejection = String::new();
     while let Some(flooded) = flooders.join_next().await {
-        refusal = flooded??;
+        rejection = flooded??;
     }
     room.wait_condition("Ready", "False", &["accepts no messages", "disk is full"], WITHIN).await?;
     let status = room.get().await?;
@@ -227,5 +229,5 @@ async fn fill_and_free(world: &World) -> Result<String> {
     room.wait_ready(WITHIN).await?;
     group.wait_progress(WITHIN).await?;
     let found = group.check(WITHIN).await?;
-    Ok(format!("writes were refused with {refusal:?}; {found}"))
+    Ok(format!("writes were rejected with {rejection:?}; {found}"))
 }

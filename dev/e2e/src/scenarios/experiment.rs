@@ -1,4 +1,4 @@
-//! A ChatExperiment in the cluster.
+//! Scenarios that run ChatExperiments in the cluster.
 
 use std::time::Duration;
 
@@ -10,7 +10,9 @@ const NAMESPACE: &str = "experiments";
 const NAME: &str = "compared";
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// Two rooms for a few clients. The field `FIELD` of their nodes is missing.
+/// Manifest of a small ChatExperiment that compares a stateless and a stateful room.
+///
+/// `FIELD` is a placeholder for the name of a field in `room.node`.
 const MANIFEST: &str = "
 apiVersion: chatroom.dev/v1alpha1
 kind: ChatExperiment
@@ -26,7 +28,7 @@ spec:
 
 pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<String> {
     let cluster = world.cluster.clone();
-    // For the arm with a HorizontalPodAutoscaler.
+    // The experiment's stateless arm uses a HorizontalPodAutoscaler, which needs metrics-server.
     cluster.add_metrics_server().await?;
     let kubectl = async |args: &[&str]| cluster.kubectl(&[args, &["--namespace", NAMESPACE]].concat()).await;
     cluster.kubectl(&["create", "namespace", NAMESPACE]).await?;
@@ -49,7 +51,7 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
     let message = kubectl(&["get", "chatexperiment", NAME, "--output", "jsonpath={.status.message}"]).await?;
     ensure!(message.contains("room.node.maxConnections is missing"), "unhelpful message: {message}");
 
-    // The corrected experiment starts by itself, and a change starts it again.
+    // The experiment starts once its spec is corrected, and restarts when the spec changes again.
     apply("maxConnections: 99, rebalanceRate").await?;
     let running =
         ["wait", "chatexperiment", NAME, "--for=jsonpath={.status.summary}=Running", "--timeout=60s"];
@@ -62,7 +64,10 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
         let line = summary.lines().find(|line| line.starts_with(arm)).unwrap_or_default();
         let values: Vec<&str> = line.split_whitespace().skip(1).collect();
         let waiting = values.first().and_then(|value| value.strip_suffix('%')?.parse::<f64>().ok());
-        ensure!(waiting.is_some_and(|waiting| waiting < 50.0), "clients did not get in: {summary}");
+        ensure!(
+            waiting.is_some_and(|waiting| waiting < 50.0),
+            "too many clients had to wait for a connection: {summary}"
+        );
         ensure!(values.last() == Some(&"0"), "messages were lost: {summary}");
     }
     ensure!(!summary.contains("not killed"), "{summary}");
@@ -72,7 +77,7 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
         || async { objects().await.map(|left| if left.trim().is_empty() { Ok(()) } else { Err(left) }) };
     cluster.until("the rooms of the experiment are gone", WITHIN, are_gone).await?;
 
-    // As when it runs out of memory.
+    // Kill the experiment's process, as if it had run out of memory.
     apply("maxConnections: 98, rebalanceRate").await?;
     let has_room =
         || async { objects().await.map(|all| if all.contains("chatroom") { Ok(()) } else { Err(all) }) };
@@ -86,7 +91,10 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
     Ok(String::new())
 }
 
-/// A crowd that needs more nodes than either shape begins with. It has left long enough for a new autoscaler to shrink.
+/// Manifest of a ChatExperiment that makes a stateless and a stateful room scale up and down.
+///
+/// The peak load needs more chat nodes than either room starts with. The load then stays low long enough for
+/// a newly started autoscaler to scale down.
 const OBJECTIVE: &str = "
 apiVersion: chatroom.dev/v1alpha1
 kind: ChatExperiment
@@ -120,7 +128,7 @@ pub(super) async fn objective_scales_both_shapes(world: &mut World) -> Result<St
         Ok(if ["Complete", "Failed"].contains(&summary.trim()) { Ok(()) } else { Err(summary) })
     };
     cluster.until("the experiment has ended", 30 * WITHIN, has_ended).await?;
-    // It fails if a message is lost.
+    // The experiment fails if any message is lost.
     ensure!(status("summary").await?.trim() == "Complete", "{}", status("message").await?);
     let template = r"--output=jsonpath={.data.summary\.txt}";
     let summary = kubectl(&["get", "configmap", "objective-results", template]).await?;
@@ -143,7 +151,7 @@ pub(super) async fn objective_scales_both_shapes(world: &mut World) -> Result<St
         );
         ensure!(
             notes.lines().all(|note| note.contains("at most 1% waiting")),
-            "a decision lacks its reason: {notes}"
+            "an autoscaling event does not state its reason: {notes}"
         );
     }
     cluster.delete_namespaces(&["objective"]).await?;

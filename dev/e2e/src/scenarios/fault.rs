@@ -1,4 +1,4 @@
-//! Faults of a single-node room while clients use it.
+//! Scenarios that inject faults into a single-node room while clients are connected.
 
 use std::{fs, time::Duration};
 
@@ -15,8 +15,10 @@ pub(super) fn group(world: &mut World) -> Result<&mut ClientGroup> {
     world.group.as_mut().context("no clients are running; an earlier scenario starts them")
 }
 
-/// Waits after a fault until all clients have reconnected and get acknowledgements, and checks
-/// their records.
+/// Waits until the room and its clients have recovered from a fault, then verifies the messages that the
+/// clients received.
+///
+/// `reconnects_before` is the clients' total reconnect count before the fault.
 pub(super) async fn wait_recovered(world: &mut World, reconnects_before: usize) -> Result<String> {
     // The room may still be Ready until the fault takes effect.
     let reconnects = || world.group.as_ref().map_or(0, ClientGroup::reconnects);
@@ -52,14 +54,14 @@ pub(super) fn restarts(pod: &serde_json::Value) -> u64 {
     pod["status"]["containerStatuses"][0]["restartCount"].as_u64().unwrap_or_default()
 }
 
-pub(super) fn kill(pod_uid: &str, program: &str) -> Result<()> {
-    signal(pod_uid, program, "KILL")
+pub(super) fn kill(pod_uid: &str, process_name: &str) -> Result<()> {
+    signal(pod_uid, process_name, "KILL")
 }
 
-/// Sends a signal to a program in a pod: the process with this name whose cgroup contains the pod's
-/// uid.
-pub(super) fn signal(pod_uid: &str, program: &str, signal: &str) -> Result<()> {
-    let process = process_of(pod_uid, program)?;
+/// Sends `signal` to the process named `process_name` in a pod. The process is found by the pod's UID in its
+/// cgroup path.
+pub(super) fn signal(pod_uid: &str, process_name: &str, signal: &str) -> Result<()> {
+    let process = process_of(pod_uid, process_name)?;
     let mut kill = std::process::Command::new("kill");
     kill.args(["-s", signal, &process.to_string()]);
     let sent = host::root::elevated(kill).status()?;
@@ -67,17 +69,17 @@ pub(super) fn signal(pod_uid: &str, program: &str, signal: &str) -> Result<()> {
     Ok(())
 }
 
-fn process_of(pod_uid: &str, program: &str) -> Result<u32> {
+fn process_of(pod_uid: &str, process_name: &str) -> Result<u32> {
     let uid = pod_uid.replace('-', "_");
     for entry in fs::read_dir("/proc")?.flatten() {
         let Ok(process) = entry.file_name().to_string_lossy().parse::<u32>() else { continue };
         let read = |file: &str| fs::read_to_string(entry.path().join(file)).unwrap_or_default();
         let cgroup = read("cgroup");
-        if (cgroup.contains(pod_uid) || cgroup.contains(&uid)) && read("comm").trim() == program {
+        if (cgroup.contains(pod_uid) || cgroup.contains(&uid)) && read("comm").trim() == process_name {
             return Ok(process);
         }
     }
-    anyhow::bail!("the pod with uid {pod_uid} has no process `{program}`")
+    anyhow::bail!("the pod with uid {pod_uid} has no process `{process_name}`")
 }
 
 pub(super) async fn pod_is_deleted(world: &mut World) -> Result<String> {

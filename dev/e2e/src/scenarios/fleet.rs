@@ -1,4 +1,4 @@
-//! An operator with many rooms.
+//! Checks the operator's memory usage and restart time with a thousand rooms.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::numbers::{
     mib,
 };
 
-/// Half of the chart's limit.
+/// Maximum memory that the operator may use: about half of the memory limit in its Helm chart.
 const MEMORY: u64 = 60 << 20;
 const RESTART: Duration = Duration::from_secs(10);
 

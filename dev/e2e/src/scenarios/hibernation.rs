@@ -1,4 +1,4 @@
-//! Rooms that helm puts into hibernation and wakes.
+//! Hibernates and wakes rooms through their Helm values.
 
 use std::time::Duration;
 
@@ -41,24 +41,28 @@ async fn hibernate_and_wake(room: Room<'_>, mode: &str) -> Result<()> {
         writer.message(&number.to_string(), WITHIN).await?;
     }
 
-    let is_told = async {
+    let disconnect = async {
         let farewell = writer.reply(&["ERROR"], WITHIN).await;
         drop(writer);
         farewell
     };
-    let (_, farewell) = try_join(set_hibernated(true), is_told).await?;
+    let (_, farewell) = try_join(set_hibernated(true), disconnect).await?;
     ensure!(farewell.param(0).contains("hibernation"), "the client was told: {}", farewell.param(0));
     room.wait_condition("Hibernated", "True", &[], WITHIN).await?;
-    ensure!(condition(&room.get().await?, "Ready").is_none(), "tools would wait for Ready");
+    ensure!(
+        condition(&room.get().await?, "Ready").is_none(),
+        "a hibernated room has a Ready condition, which deployment tools would wait for"
+    );
     let pods = room.kubectl(&["get", "pods", &selector, "--output=name"]).await?;
     ensure!(pods.trim().is_empty(), "pods are left: {pods}");
-    let forget = r#"--patch=[{"op": "remove", "path": "/status"}]"#;
-    room.kubectl(&["patch", "chatroom", room.name, "--subresource=status", "--type=json", forget]).await?;
+    let remove_status = r#"--patch=[{"op": "remove", "path": "/status"}]"#;
+    room.kubectl(&["patch", "chatroom", room.name, "--subresource=status", "--type=json", remove_status])
+        .await?;
 
     set_hibernated(false).await?;
     room.wait_rolled_out().await?;
     let after = (claims().await?, room.get().await?["status"]["cluster"].clone());
-    ensure!(after == before, "claims and cluster were {before:?}, and are {after:?}");
+    ensure!(after == before, "the PVCs and `status.cluster` were {before:?}, and are {after:?}");
     let mut reader = guest(room.irc_addresses(&[]).await?[0], "reader").await?;
     reader.join("#lounge", WITHIN).await?;
     reader.send("CHATHISTORY LATEST #lounge * 50").await?;

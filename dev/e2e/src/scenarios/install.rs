@@ -21,10 +21,10 @@ use crate::{
 };
 
 pub(super) const OPERATOR_PODS: &str = "app.kubernetes.io/name=chatroom-operator";
-/// Ports of a chat node for probes and metrics, and for the operator's requests.
+/// Admin ports of a chat node: 9090 for probes and metrics, and 9443 for requests from the operator.
 const ADMIN_PORTS: [u16; 2] = [9090, 9443];
 
-/// Helm arguments that set the images under test.
+/// Returns the Helm arguments that select the images under test.
 pub(super) fn operator_values(world: &World) -> Vec<String> {
     values_with_images(world, [&world.operator_image, &world.node_image])
 }
@@ -46,33 +46,34 @@ fn image_values(key: &str, reference: &str) -> Vec<String> {
 
 const RELEASE: [&str; 5] = ["--namespace", OPERATOR_NAMESPACE, "--create-namespace", "--timeout", "120s"];
 
-/// Runs `helm upgrade --install` for the operator. With `--wait` it fails if the operator does not
-/// become ready.
-pub(super) async fn install_operator(world: &World, more: &[&str]) -> Result<()> {
-    install_operator_from(world, ".".as_ref(), [&world.operator_image, &world.node_image], more).await
+/// Runs `helm upgrade --install` for the operator chart. If `extra_args` contains `--wait`, fails unless the
+/// operator becomes ready.
+pub(super) async fn install_operator(world: &World, extra_args: &[&str]) -> Result<()> {
+    install_operator_from(world, ".".as_ref(), [&world.operator_image, &world.node_image], extra_args).await
 }
 
-/// The same with the chart in other sources, and these images of operator and nodes.
+/// Installs the operator chart from the source tree `sources`. `images` holds the operator image and the chat
+/// node image.
 pub(super) async fn install_operator_from(
     world: &World,
     sources: &Path,
     images: [&str; 2],
-    more: &[&str],
+    extra_args: &[&str],
 ) -> Result<()> {
     let values = values_with_images(world, images);
     let values: Vec<&str> = values.iter().map(String::as_str).collect();
-    install_chart(world, sources, "chatroom-operator", &[&values, more].concat()).await
+    install_chart(world, sources, "chatroom-operator", &[&values, extra_args].concat()).await
 }
 
 pub(super) async fn install_crds(world: &World, sources: &Path) -> Result<()> {
     install_chart(world, sources, "chatroom-operator-crds", &["--wait"]).await
 }
 
-async fn install_chart(world: &World, sources: &Path, name: &str, more: &[&str]) -> Result<()> {
+async fn install_chart(world: &World, sources: &Path, name: &str, extra_args: &[&str]) -> Result<()> {
     let chart = sources.join("charts").join(name).display().to_string();
     world
         .cluster
-        .helm(&[&["upgrade", "--install", name, &chart][..], &RELEASE, more].concat())
+        .helm(&[&["upgrade", "--install", name, &chart][..], &RELEASE, extra_args].concat())
         .await
         .map(drop)
 }
@@ -101,7 +102,7 @@ pub(super) async fn operator_waits_for_the_crd(world: &mut World) -> Result<Stri
     Ok(String::new())
 }
 
-/// Status and text of the operator's `/readyz`.
+/// Requests the operator's `/readyz` endpoint, and returns the HTTP status code and body as one string.
 async fn operator_readiness(cluster: &Cluster) -> Result<String> {
     let pods = cluster
         .json(&["get", "pods", "--namespace", OPERATOR_NAMESPACE, "--selector", OPERATOR_PODS])
@@ -126,7 +127,7 @@ pub(super) async fn operator_is_installed_by_helm(world: &mut World) -> Result<S
     Ok(String::new())
 }
 
-/// The spec with which the lounge is created.
+/// Returns the initial spec of the single-node room. Other test rooms use it for their defaults.
 pub(super) fn room_spec(world: &World) -> RoomSpec {
     RoomSpec {
         name: NAME,
@@ -142,7 +143,7 @@ pub(super) fn room_spec(world: &World) -> RoomSpec {
     }
 }
 
-/// The program that runs experiments, for the operator's image.
+/// Returns the `SOURCE=DESTINATION` file mapping that adds the `chatctl` binary to the operator image.
 fn chatctl(world: &World) -> String {
     format!("{}=/chatctl", world.programs.operator.with_file_name("chatctl").display())
 }

@@ -1,5 +1,7 @@
-//! The scenarios by track, in the order in which they run. Each one builds on the state that earlier
-//! ones of its track left: rooms are created, used, broken, changed and deleted.
+//! The list of all scenarios, grouped into tracks and in execution order.
+//!
+//! A track is a sequence of scenarios that share a namespace. Each scenario builds on the state left by the
+//! earlier scenarios of its track, in which rooms are created, used, broken, changed and deleted.
 
 mod accounts;
 mod backup;
@@ -45,44 +47,47 @@ pub use tracks::{Flag, Outcome, Scenario, Selection, Stage, Track, run};
 
 pub use multi_node::{MultiNodeRoom, Pauses, STATELESS_ROOM};
 
-/// The programs under test.
+/// Paths of the binaries that the scenarios use.
 #[derive(Clone, Debug)]
 pub struct Programs {
-    /// `chatctl` is beside it, and in its image.
+    /// Path of the operator binary. `chatctl` must be in the same directory, and is added to the operator
+    /// image.
     pub operator: PathBuf,
     pub chat_node: PathBuf,
-    /// A Valkey or Redis server of this host.
+    /// Path of a Valkey or Redis server binary on this host.
     pub store: PathBuf,
-    /// The project's own commands.
+    /// Path of the `xtask` binary, which implements the project's development commands.
     pub xtask: PathBuf,
-    /// The sources of the last release, with its operator in `target/debug`.
+    /// Directory containing the sources of the latest release, with its operator binary built in
+    /// `target/debug`.
     pub last_release: Option<PathBuf>,
 }
 
-/// State that the scenarios share.
+/// Test state that is passed from one scenario to the next.
 pub struct World {
     pub cluster: Cluster,
-    /// Namespace of the rooms.
+    /// Namespace in which the scenarios create their rooms.
     pub namespace: &'static str,
     pub programs: Programs,
     pub operator_image: String,
     pub node_image: String,
     pub store_image: String,
-    /// Pauses of the clients during the operations on multi-node rooms so far.
+    /// Gaps between acknowledgements that clients have observed so far, for each operation on a multi-node
+    /// room.
     pub pauses: Vec<Pauses>,
-    /// The multi-node room that the clients are in.
+    /// The multi-node room that the scenarios currently test.
     pub multi_node_room: MultiNodeRoom,
-    /// Clients that stay in the room from scenario to scenario.
+    /// IRC clients that stay connected across scenarios. `None` if no clients are running.
     pub group: Option<ClientGroup>,
 }
 
 impl World {
-    /// The single-node room of the first scenarios.
+    /// Returns a handle to the single-node test room, which is named `lounge`.
     pub fn lounge(&self) -> Room<'_> {
         self.room(self.namespace, NAME)
     }
 
-    /// The same cluster and programs, for rooms in another namespace.
+    /// Returns a copy of this state for another namespace, without clients or recorded measurements.
     fn beside(&self, namespace: &'static str) -> Self {
         Self {
             cluster: self.cluster.clone(),
@@ -103,16 +108,16 @@ impl World {
 }
 
 macro_rules! scenarios {
-    ($($track:ident {$($module:ident::$name:ident [$($flag:ident)*] $text:literal,)*})*) => {
-        /// Every scenario.
+    ($($track:ident {$($module:ident::$name:ident [$($flag:ident)*] $description:literal,)*})*) => {
+        /// All scenarios, in execution order within each track.
         pub const ALL: &[Scenario] = &[$($(Scenario {
             name: stringify!($name),
-            text: $text,
+            description: $description,
             track: Track::$track,
             flags: &[$(Flag::$flag),*],
         }),*),*];
 
-        async fn run_one(name: &str, world: &mut World) -> Result<String> {
+        async fn run_scenario(name: &str, world: &mut World) -> Result<String> {
             match name {
                 $($(stringify!($name) => $module::$name(world).await,)*)*
                 _ => unreachable!("names come from ALL"),
@@ -133,36 +138,36 @@ scenarios! {
     monitoring::prometheus_scrapes_the_rooms [Long] "Prometheus collects metrics with the configuration from the documentation, and no alert fires",
     fault::process_is_killed [] "kill -9 of the chat node: clients resume, no message is lost or duplicated",
     fault::pod_is_deleted [] "the pod is deleted: it drains, and its clients reconnect",
-    fault::kubernetes_node_is_powered_off [Alone] "the Kubernetes node loses power and comes back",
+    fault::kubernetes_node_is_powered_off [Exclusive] "the Kubernetes node loses power and comes back",
     change::settings_change [] "an edited topic takes effect in the channel, and no client reconnects",
     change::image_is_rolled_out [] "a new image is rolled out under load",
     change::operator_dies_during_rollout [] "the operator is killed during a rollout",
     change::bad_image_is_undone [] "a bad image is reported, and correcting the spec is enough to recover",
     change::edited_during_rollout [] "image and limits are edited twice during a rollout: the last spec wins",
     platform::policy_changes_the_workload [] "a policy of the cluster changes the room's StatefulSet: the operator accepts that and settles",
-    platform::volume_grows_without_the_room [] "somebody expands the volume by hand: later changes of the room are not refused",
+    platform::volume_grows_without_the_room [] "the volume is expanded manually: later changes to the room are not rejected",
     platform::room_is_created_again_around_its_objects [] "the room is deleted without its objects and created again: it adopts them, and no client notices",
-    platform::rooms_are_updated_one_after_the_other [Alone] "the operator is upgraded to another image: it updates one room after the other",
+    platform::rooms_are_updated_one_after_the_other [Exclusive] "the operator is upgraded to another image: it updates one room after the other",
     disk::corrupt_log_is_reported [] "a bit of the log flips while the pod is down: the room reports the file, and restoring it is enough to recover",
-    disk::volume_is_full [] "the volume is full: writes are refused, reads still work, and writes work again once there is space",
+    disk::volume_is_full [] "the volume is full: writes are rejected, reads still work, and writes work again once there is space",
     scope::second_operator_is_refused [] "a second operator for the same rooms reports the first one and changes nothing",
-    scope::namespace_has_its_own_operator [Alone Long] "an operator for one namespace manages only the rooms there, installed by helm and by manifest",
-    change::operator_is_not_needed [Alone] "clients can use the room while the operator is stopped",
+    scope::namespace_has_its_own_operator [Exclusive Long] "an operator for one namespace manages only the rooms there, installed by helm and by manifest",
+    change::operator_is_not_needed [Exclusive] "clients can use the room while the operator is stopped",
     change::room_is_deleted [] "deleting the room leaves no object behind",
     }
     Plaza {
     multi_node::stateless_room_becomes_ready [Standard] "a stateless room with a managed store becomes Ready, and clients on all nodes see each other's messages",
     multi_node::scaled_up_and_down [Standard] "the room is scaled from 2 to 8 nodes and back: only clients of removed pods reconnect",
     multi_node::new_nodes_take_over_clients [] "new nodes take over their share of the clients, and no message is lost",
-    multi_node::built_in_autoscaler_follows_the_load [] "the built-in autoscaler adds nodes for a crowd of clients, and removes them again",
+    multi_node::built_in_autoscaler_follows_the_load [] "the built-in autoscaler adds nodes when many clients connect, and removes them again",
     multi_node::rollout_moves_each_client_once [] "a rollout of four nodes under load",
     multi_node::bad_image_harms_nobody [] "a bad image is reported and undone without an interruption for clients",
-    multi_node::operator_is_down_during_rollout [Alone] "a rollout completes while the operator is down",
+    multi_node::operator_is_down_during_rollout [Exclusive] "a rollout completes while the operator is down",
     multi_node::pods_are_killed [Standard] "random pods are killed",
-    multi_node::kubernetes_node_loses_power [Alone] "a Kubernetes node loses power: its clients reconnect to other nodes before it is back",
-    multi_node::kubernetes_node_is_partitioned [Alone Long] "a Kubernetes node is partitioned from the network and comes back",
+    multi_node::kubernetes_node_loses_power [Exclusive] "a Kubernetes node loses power: its clients reconnect to other nodes before it is back",
+    multi_node::kubernetes_node_is_partitioned [Exclusive Long] "a Kubernetes node is partitioned from the network and comes back",
     multi_node::store_is_killed [] "the store is killed twice: no client is disconnected, no acknowledged message is lost",
-    multi_node::api_server_is_down [Alone] "clients can use the room while the API server is down",
+    multi_node::api_server_is_down [Exclusive] "clients can use the room while the API server is down",
     multi_node::autoscaler_scales [Long] "an autoscaler adds a node through /scale",
     multi_node::store_is_closed_to_other_pods [] "other pods cannot reach the store",
     multi_node::stateless_room_is_deleted [] "deleting the room leaves no object behind, nor the store's volume",
@@ -174,45 +179,46 @@ scenarios! {
     multi_node::stateful_room_is_rolled_out [] "a rollout of the stateful room, one node at a time",
     multi_node::stateful_room_changes_its_tolerance [] "the stateful room is changed to tolerate no failure of a node, then one again",
     multi_node::stateful_room_survives_a_bad_image [Long] "a bad image affects only one pod of the stateful room, and correcting the spec is enough to recover",
-    multi_node::stateful_room_loses_a_kubernetes_node [Alone] "a Kubernetes node of the stateful room loses power and comes back",
-    multi_node::stateful_room_is_on_a_drained_kubernetes_node [Alone Long] "a Kubernetes node is drained: leadership is transferred first, no second chat node can be evicted, and the node comes back",
-    multi_node::stateful_room_without_the_api_server [Alone Long] "clients can use the stateful room while the API server is down",
-    multi_node::stateful_room_scales_far [Alone Long] "the stateful room is scaled from 3 to 5 to 7 nodes and back on four Kubernetes nodes, with a reversal on the way",
-    multi_node::stateful_room_loses_a_kubernetes_node_for_good [Alone Long] "a Kubernetes node never comes back: an additional node replaces its chat node, whose volume is then released and which joins again elsewhere",
+    multi_node::stateful_room_loses_a_kubernetes_node [Exclusive] "a Kubernetes node of the stateful room loses power and comes back",
+    multi_node::stateful_room_is_on_a_drained_kubernetes_node [Exclusive Long] "a Kubernetes node is drained: leadership is transferred first, no second chat node can be evicted, and the node comes back",
+    multi_node::stateful_room_without_the_api_server [Exclusive Long] "clients can use the stateful room while the API server is down",
+    multi_node::stateful_room_scales_far [Exclusive Long] "the stateful room is scaled from 3 to 5 to 7 nodes and back on four Kubernetes nodes, with a reversal on the way",
+    multi_node::stateful_room_loses_a_kubernetes_node_for_good [Exclusive Long] "a Kubernetes node never comes back: an additional node replaces its chat node, whose volume is then released and which joins again elsewhere",
     multi_node::stateful_room_grows_its_volumes [Long] "the volumes of the stateful room are expanded: the StatefulSet is replaced, and no pod is",
     multi_node::stateful_room_recovers_from_quorum_loss [Long] "most disks of the stateful room are lost: it reports what it can recover, and does so on request",
     multi_node::stateful_room_is_deleted [] "deleting the room leaves no object behind, nor its nodes' volumes",
     }
     Others {
     tls::room_serves_over_tls [] "a room with TLS names the missing Secret, then serves IRC and the web page with it",
-    accounts::administrators_manage_accounts [] "accounts in a Secret moderate a room, a changed password takes effect, and a blank one waits for its deletion",
+    accounts::administrators_manage_accounts [] "accounts in a Secret moderate a room, a changed password takes effect, and a blank password schedules the account's deletion",
     hibernation::rooms_hibernate_and_wake [] "rooms of both modes hibernate and wake with all messages, and `helm --wait` returns",
     multi_node::room_uses_an_external_store [] "a room uses an external store, with the password in a Secret",
     multi_node::room_uses_postgres [] "a room with its log in PostgreSQL outside of the cluster is scaled and rolled out, and the database restarts",
-    multi_node::room_uses_jetstream [] "the same with a log in NATS JetStream",
+    multi_node::room_uses_jetstream [] "a room with its log in an external NATS JetStream is scaled and rolled out, and the server restarts",
     experiment::experiment_compares_rooms [] "where all traffic is denied, an experiment compares a stateless and a stateful room, reports a mistake in its spec, and leaves no room when it is killed",
-    experiment::objective_scales_both_shapes [Long] "told only its objective, the autoscaler grows and shrinks a stateless and a stateful room, and no message is lost",
-    cluster_rules::quota_refuses_the_pods [] "a quota refuses the pods: the rooms report it, and start once it is raised",
+    experiment::objective_scales_both_shapes [Long] "configured only with an objective, the autoscaler grows and shrinks a stateless and a stateful room, and no message is lost",
+    cluster_rules::quota_refuses_the_pods [] "a quota rejects the pods: the rooms report it, and start once it is raised",
     plugin::plugin_operates_a_room [Long] "with the role `edit`, `kubectl chatroom` restarts a room, takes and lists backups, shows its status and writes a report",
-    // The API server of Kubernetes 1.34 panics when such a policy adds a list.
+    // The Kubernetes 1.34 API server panics when a MutatingAdmissionPolicy adds a list, as the policy in this
+    // scenario does.
     cluster_rules::mesh_adds_a_sidecar [Long] "a policy adds a sidecar with its own port to every node, as a service mesh does",
     }
     Team {
     team::members_use_rooms [] "the roles `view` and `edit` of a namespace cover its rooms",
-    team::room_starts_under_a_quota [] "a room with only limits and a fixed port starts where a quota demands CPU limits, and an operator has left its Lease",
+    team::room_starts_under_a_quota [] "a room with only limits and a fixed port starts where a quota requires CPU limits, and a removed operator has left a stale Lease",
     team::everyday_edit_restarts_no_pod [] "a channel is added: pods and connections stay",
     team::stopping_node_accepts_clients [] "with externalTrafficPolicy Local, the address of a deleted pod keeps working for a while",
-    team::dead_kubernetes_node_blocks_nothing [Alone Long] "a Kubernetes node is off and not deleted: autoscalers get their number, and the room shrinks",
-    team::failed_pod_blocks_nothing [] "a pod has failed and is not deleted: the room is complete, and shrinks",
-    volume_mistakes::volume_size_is_taken_back [] "a size with two zeros too many is corrected",
-    volume_mistakes::deleted_claim_is_saved [] "the claim of a running room is deleted: the room warns, and the documented steps keep its messages",
+    team::dead_kubernetes_node_blocks_nothing [Exclusive Long] "a Kubernetes node is off and not deleted: the connection count is still exported, and the room scales down",
+    team::failed_pod_blocks_nothing [] "a pod has failed and is not deleted: the room still scales down",
+    volume_mistakes::volume_size_is_taken_back [] "a volume size that is 100 times too large is corrected",
+    volume_mistakes::deleted_claim_is_saved [] "the PVC of a running room is deleted: the room warns, and the documented steps keep its messages",
     }
     Backups {
-    scheduled_backup::room_is_backed_up_to_a_volume [] "where all traffic is denied, a stateless room is backed up on its schedule, and a stateful one begins with that",
-    scheduled_backup::backups_that_do_not_start_are_reported [Long] "a room serves although a name is taken; a Job with a mistyped claim is replaced; a quota on Jobs is named",
+    scheduled_backup::room_is_backed_up_to_a_volume [] "where all traffic is denied, a stateless room is backed up on its schedule, and a stateful room is restored from the backup",
+    scheduled_backup::backups_that_do_not_start_are_reported [Long] "a room serves despite a name conflict; a Job with a mistyped PVC name is replaced; a quota on Jobs is reported",
     scheduled_backup::room_is_backed_up_to_a_bucket [ObjectStore] "a stateful room is backed up to S3 and continues as a stateless one elsewhere; mistakes on the way are reported",
     deletion::store_is_retained_and_its_loss_reported [Long] "a pruned room finds its retained store again; the store is lost, the room says so, and its last good backup restores it",
-    plugin::plugin_finds_backups_in_a_bucket [Long ObjectStore] "`kubectl chatroom` names why a backup fails, and lists the backups of a room that is gone",
+    plugin::plugin_finds_backups_in_a_bucket [Long ObjectStore] "`kubectl chatroom` reports why a backup fails, and lists the backups of a room that is gone",
     }
     Scale {
     fleet::operator_manages_a_thousand_rooms [Long] "the operator manages a thousand rooms with little memory, and restarts quickly",
@@ -221,7 +227,7 @@ scenarios! {
     split_history::room_holds_more_than_a_volume [Long] "a room whose history is 1.5 times a volume grows from 7 to 9 nodes, refuses to shrink to 3, loses a machine, and is backed up and restored",
     }
     Week {
-    bad_week::bad_week [Long ObjectStore] "a bad merge, a blank Secret, rollbacks of both charts, S3 away, a quota and a lost store: all is kept or restored, and no condition is green without a reason",
+    bad_week::bad_week [Long ObjectStore] "a bad merge, a blank Secret, rollbacks of both charts, an S3 outage, a quota and a lost store: all data is retained or restored, and no condition wrongly reports success",
     }
     Last {
     tutorial::tutorial_works_as_written [Long] "the commands of the tutorial create a room with TLS and accounts, expose it, back it up, restore it and upgrade the charts",
@@ -236,13 +242,13 @@ scenarios! {
     }
 }
 
-/// Installs images, CRDs and operator, for the measurements.
+/// Builds the images and installs the CRDs and the operator, in preparation for the measurements.
 pub async fn install(world: &mut World) -> Result<()> {
     install::build_images(world).await?;
     install::operator_is_installed_by_helm(world).await.map(drop)
 }
 
-/// Prints the state, events and logs that help to explain a failure.
+/// Prints cluster state, events and logs to help diagnose a failed scenario.
 async fn print_diagnostics(world: &World) {
     let namespace = world.namespace;
     for args in [

@@ -1,4 +1,4 @@
-//! Monitoring with a real Prometheus, configured as docs/monitoring.md says.
+//! Tests monitoring with a real Prometheus, using the configuration in docs/monitoring.md.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -12,10 +12,10 @@ use crate::{cluster::Cluster, room::NAME};
 const PAGE: &str = "docs/monitoring.md";
 const ALERTS: &str = "charts/chatroom-operator/files/alerts.yaml";
 const WITHIN: Duration = Duration::from_secs(90);
-/// The first run compiles Prometheus.
+/// Timeout for building Prometheus, which is compiled on the first run.
 const BUILD_WITHIN: Duration = Duration::from_secs(1200);
 
-/// Returns the first YAML example of the page that contains some text.
+/// Returns the first YAML code block in the Markdown `page` that contains `text`.
 pub(super) fn example(page: &str, text: &str) -> Result<String> {
     let found = code_blocks(page, "yaml").into_iter().find(|block| block.contains(text));
     found.map(str::to_owned).with_context(|| format!("the page has no example with {text}"))
@@ -26,7 +26,8 @@ pub(super) fn code_blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     page.split(&format!("```{language}\n")).skip(1).filter_map(|rest| rest.split("```").next()).collect()
 }
 
-/// A pod that runs Prometheus in the namespace `monitoring`, and may list pods.
+/// Returns manifests for a Prometheus pod in the namespace `monitoring`, with RBAC permissions to discover
+/// pods.
 fn manifest(image: &str) -> String {
     format!(
         "apiVersion: v1
@@ -60,13 +61,13 @@ spec:
     )
 }
 
-/// Asks Prometheus for the values of an expression.
+/// Evaluates a PromQL expression and returns the sample values.
 async fn query(cluster: &Cluster, expression: &str) -> Result<Vec<Value>> {
     let encoded: String = expression.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let path =
         format!("/api/v1/namespaces/monitoring/pods/prometheus:9090/proxy/api/v1/query?query={encoded}");
-    let answer: Value = serde_json::from_str(&cluster.kubectl(&["get", "--raw", &path]).await?)?;
-    let values = answer["data"]["result"].as_array().context("Prometheus returns no result")?;
+    let response: Value = serde_json::from_str(&cluster.kubectl(&["get", "--raw", &path]).await?)?;
+    let values = response["data"]["result"].as_array().context("Prometheus returns no result")?;
     Ok(values.iter().map(|value| value["value"][1].clone()).collect())
 }
 
@@ -104,7 +105,7 @@ pub(super) async fn prometheus_scrapes_the_rooms(world: &mut World) -> Result<St
             .await?;
     }
     let alerts = query(&cluster, "ALERTS{alertstate=\"firing\"}").await?;
-    ensure!(alerts.is_empty(), "{} alerts fire while the room is well", alerts.len());
+    ensure!(alerts.is_empty(), "{} alerts fire although the room is healthy", alerts.len());
 
     cluster.delete_namespaces(&["monitoring"]).await?;
     cluster.kubectl(&["delete", "clusterrole,clusterrolebinding", "e2e-prometheus"]).await?;

@@ -1,6 +1,8 @@
-//! The first hour of a platform team with the product, by the commands of the manual: images and
-//! charts in a registry of theirs, a policy of the cluster, a first room, a larger volume, more nodes,
-//! an upgrade of the operator and back, and a room that is deleted by mistake.
+//! Follows the manual as a new user would.
+//!
+//! The scenario installs from a private registry into a cluster with an admission policy. It then creates a
+//! room, expands its volume, adds nodes, upgrades and rolls back the operator, and recreates the room after
+//! an accidental deletion.
 
 use std::{fs, time::Duration};
 
@@ -20,7 +22,7 @@ use crate::{
 
 const NAMESPACE: &str = "newcomer";
 const WITHIN: Duration = Duration::from_secs(120);
-/// Time limit for optimised builds of the programs.
+/// Timeout for building the optimized binaries and pushing their images.
 const BUILD_WITHIN: Duration = Duration::from_secs(2400);
 
 pub(super) async fn first_hour_with_a_private_registry(world: &mut World) -> Result<String> {
@@ -65,7 +67,7 @@ pub(super) async fn first_hour_with_a_private_registry(world: &mut World) -> Res
     change(&room, &json!({"replicas": 3, "mode": {"stateful": {"tolerate": {"nodeFailures": 1}}}})).await?;
     room.wait_nodes(3, WITHIN).await?;
     group.wait_progress(WITHIN).await?;
-    // The new nodes get their votes a moment after they serve clients.
+    // New chat nodes become Raft voters shortly after they start serving clients.
     cluster
         .until("the three nodes tolerate a failure", WITHIN, || async {
             let tolerates = room.get().await?["status"]["guarantees"]["tolerates"]["now"].clone();
@@ -73,7 +75,7 @@ pub(super) async fn first_hour_with_a_private_registry(world: &mut World) -> Res
         })
         .await?;
 
-    // An upgrade whose only difference is the nodes' image, and back.
+    // Upgrade the operator so that only the chat node image changes, then roll back.
     install_operator(world, &["--wait"]).await?;
     wait_image(&room, &world.node_image).await?;
     let rollback = ["rollback", "chatroom-operator", "--namespace", OPERATOR_NAMESPACE, "--wait"];
@@ -91,7 +93,7 @@ pub(super) async fn first_hour_with_a_private_registry(world: &mut World) -> Res
     Ok(found)
 }
 
-/// The first example, as its comment says for a room with a single node.
+/// Returns the example manifest `lounge.yaml`, changed to a single chat node as described in its comments.
 fn single_node() -> Result<String> {
     let (three, one) = ("nodeFailures: 1", "nodeFailures: 0");
     let example = fs::read_to_string("manifests/examples/lounge.yaml").context("cannot read the example")?;
@@ -99,7 +101,7 @@ fn single_node() -> Result<String> {
     Ok(example.replace(three, one))
 }
 
-/// Deletes the room and applies its manifest again. It finds its volumes.
+/// Deletes and recreates the room, and checks that its messages are recovered from the retained volumes.
 async fn comes_back_with_its_messages(room: &Room<'_>) -> Result<()> {
     let messages = || async {
         let address = *room.irc_addresses(&[]).await?.first().context("no Kubernetes node")?;
@@ -125,20 +127,22 @@ async fn change(room: &Room<'_>, spec: &serde_json::Value) -> Result<()> {
     room.cluster.kubectl(&[&patch[..], &[&spec]].concat()).await.map(drop)
 }
 
-/// The image of the room's first node.
+/// Returns the container image of the room's first pod.
 async fn image(room: &Room<'_>) -> Result<String> {
     let pod = room.pod().await?;
     let image = pod["spec"]["containers"][0]["image"].as_str();
     image.map(str::to_owned).context("the pod has no image")
 }
 
-/// Waits until the room's last pod to be replaced has this image, and all are ready.
-async fn wait_image(room: &Room<'_>, expected: &str) -> Result<()> {
-    let what = format!("the room runs the image {expected}");
+/// Waits until the rollout of an image is complete and all three pods are ready.
+///
+/// Only the first pod's image is compared with `image_prefix`, because that pod is replaced last.
+async fn wait_image(room: &Room<'_>, image_prefix: &str) -> Result<()> {
+    let what = format!("the room runs the image {image_prefix}");
     room.cluster
         .until(&what, WITHIN, || async {
             let image = image(room).await?;
-            Ok(if image.starts_with(expected) { Ok(()) } else { Err(image) })
+            Ok(if image.starts_with(image_prefix) { Ok(()) } else { Err(image) })
         })
         .await?;
     room.wait_nodes(3, WITHIN).await

@@ -1,5 +1,5 @@
-//! Rooms that others scale: the real KEDA by the number of connections, configured as docs/operations.md
-//! says, and a HorizontalPodAutoscaler beside helm.
+//! Scenarios with external autoscalers: KEDA, configured as in docs/operations.md, and a
+//! HorizontalPodAutoscaler on a room that Helm manages.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -14,11 +14,11 @@ use crate::{
 };
 
 const PAGE: &str = "docs/operations.md";
-/// As on the page.
+/// Namespace of the room. It must match the KEDA example in the documentation.
 const NAMESPACE: &str = "default";
 const NAME: &str = "plaza";
 const WITHIN: Duration = Duration::from_secs(180);
-/// The first run compiles KEDA.
+/// Timeout for building KEDA, which is compiled on the first run.
 const BUILD_WITHIN: Duration = Duration::from_secs(2400);
 
 const ROOM: &str = "
@@ -41,7 +41,7 @@ pub(super) async fn keda_scales_by_connections(world: &mut World) -> Result<Stri
         &format!("chatroom-operator-metrics.{OPERATOR_NAMESPACE}"),
     );
     cluster.apply(&scaled_object).await?;
-    // The smallest number on the page.
+    // The documented example has a minimum of two replicas.
     room.wait_nodes(2, WITHIN).await?;
     let endpoints = pods_behind(&cluster, NAMESPACE, NAME);
     let mut crowd = ClientGroup::start(endpoints.clone(), 2, 2).await?;
@@ -56,7 +56,7 @@ pub(super) async fn keda_scales_by_connections(world: &mut World) -> Result<Stri
     Ok(found)
 }
 
-/// Installs KEDA, without its admission webhooks. Returns its manifests.
+/// Installs KEDA without its admission webhooks, and returns the applied manifests.
 async fn install(cluster: &Cluster) -> Result<String> {
     let directory = cluster.run("dev/e2e/keda/build", &[], BUILD_WITHIN).await?;
     let directory = Path::new(directory.trim());
@@ -89,16 +89,17 @@ patches:
     Ok(manifests)
 }
 
-async fn wait_nodes_at_most(room: &Room<'_>, most: u64) -> Result<()> {
+async fn wait_nodes_at_most(room: &Room<'_>, max_replicas: u64) -> Result<()> {
     room.cluster
         .until("the room has shrunk", WITHIN, || async {
             let replicas = room.get().await?["spec"]["replicas"].as_u64().unwrap_or_default();
-            Ok(if replicas <= most { Ok(()) } else { Err(format!("{replicas} nodes")) })
+            Ok(if replicas <= max_replicas { Ok(()) } else { Err(format!("{replicas} nodes")) })
         })
         .await
 }
 
-/// A release without `replicas` leaves the number of nodes to the autoscaler, and so does the operator.
+/// Checks that neither `helm upgrade` nor the operator overrides the autoscaler's replica count when the Helm
+/// values omit `replicas`.
 pub(super) async fn helm_upgrade_keeps_the_number_of_nodes(world: &mut World) -> Result<String> {
     const FORUM: &str = "forum";
     let cluster = world.cluster.clone();

@@ -1,5 +1,7 @@
-//! Changes that other people and programs of a cluster make: a policy changes the room's workload,
-//! its volume grows without it, and it is created again around the objects that were left.
+//! Scenarios in which a room is changed from outside the operator.
+//!
+//! An admission policy mutates the StatefulSet, a volume is expanded manually, a room is recreated and adopts
+//! its orphaned objects, and the operator is upgraded.
 
 use std::time::Duration;
 
@@ -16,10 +18,11 @@ use super::{
 use crate::room::{NAME, Room, condition};
 
 const WITHIN: Duration = Duration::from_secs(90);
-/// CPU request that the policy sets.
+/// CPU request that the test's MutatingAdmissionPolicy sets on chat nodes.
 const POLICY_CPU: &str = "23m";
 
-/// A policy that changes every StatefulSet in this namespace.
+/// Returns the manifests of a MutatingAdmissionPolicy that overrides the CPU request of every StatefulSet in
+/// `namespace`.
 pub(super) fn policy(namespace: &str) -> String {
     format!(
         "{POLICY}, matchResources: {{namespaceSelector: {{matchLabels: {{kubernetes.io/metadata.name: {namespace}}}}}}}}}"
@@ -48,7 +51,8 @@ pub(super) async fn policy_changes_the_workload(world: &mut World) -> Result<Str
     let before = group(world)?.reconnects();
     let cluster = world.cluster.clone();
     cluster.apply(&policy(namespace)).await?;
-    // The policy takes effect a moment later. Then it changes the next write.
+    // The policy takes effect after a short delay and only applies to writes, so keep annotating the
+    // StatefulSet.
     let set = ["statefulset", NAME, "--namespace", namespace];
     cluster
         .until("the policy changes the StatefulSet", WITHIN, || async {
@@ -60,19 +64,19 @@ pub(super) async fn policy_changes_the_workload(world: &mut World) -> Result<Str
         .await?;
     wait_recovered(world, before).await?;
     world.lounge().wait_reconciled(WITHIN).await?;
-    let version = || async {
+    let current_generation = || async {
         let set = cluster.json(&[&["get"], &set[..]].concat()).await?;
         anyhow::Ok(set["metadata"]["generation"].clone())
     };
-    let generation = version().await?;
+    let generation = current_generation().await?;
     let touch = ["annotate", "--overwrite", "chatroom", NAME, "--namespace", namespace];
-    for look in ["1", "2", "3"] {
-        cluster.kubectl(&[&touch[..], &[&format!("e2e={look}")]].concat()).await?;
+    for attempt in ["1", "2", "3"] {
+        cluster.kubectl(&[&touch[..], &[&format!("e2e={attempt}")]].concat()).await?;
         sleep(Duration::from_secs(1)).await;
     }
-    ensure!(version().await? == generation, "the operator keeps writing the StatefulSet");
-    // Without the policy, the next write restores the operator's own value. A change by hand makes it
-    // write.
+    ensure!(current_generation().await? == generation, "the operator keeps writing the StatefulSet");
+    // Once the policy is deleted, the operator's next write restores its own value. Patch the StatefulSet to
+    // trigger that write.
     let before = group(world)?.reconnects();
     cluster.kubectl(&["delete", "mutatingadmissionpolicybinding,mutatingadmissionpolicy", "e2e-cpu"]).await?;
     cluster
@@ -87,13 +91,13 @@ pub(super) async fn policy_changes_the_workload(world: &mut World) -> Result<Str
     wait_recovered(world, before).await
 }
 
-/// CPU request of the nodes in a StatefulSet.
-fn cpu_request(set: &serde_json::Value) -> String {
-    let container = &set["spec"]["template"]["spec"]["containers"][0];
+/// Returns the CPU request of the first container in a StatefulSet's pod template.
+fn cpu_request(stateful_set: &serde_json::Value) -> String {
+    let container = &stateful_set["spec"]["template"]["spec"]["containers"][0];
     container["resources"]["requests"]["cpu"].as_str().unwrap_or_default().to_owned()
 }
 
-/// Expands the volume of the room's first node by hand, and waits until the status has its size.
+/// Expands the first chat node's PVC directly, and waits until the room's status reports the new size.
 pub(super) async fn expand_volume(room: Room<'_>, size: &str) -> Result<()> {
     let cluster = room.cluster;
     let class = json!({"allowVolumeExpansion": true}).to_string();
@@ -106,10 +110,12 @@ pub(super) async fn expand_volume(room: Room<'_>, size: &str) -> Result<()> {
     room.wait_value("/status/volumeSize", size.into(), WITHIN).await
 }
 
-/// Reports an expansion as a CSI driver would. The volumes are directories without a size.
-pub(super) async fn report_capacity(room: Room<'_>, claim: &str, size: &str) -> Result<()> {
+/// Sets the capacity in a PVC's status, as a CSI driver does after expanding a volume.
+///
+/// The development cluster's volumes are plain directories, so there is nothing to resize.
+pub(super) async fn report_capacity(room: Room<'_>, pvc_name: &str, size: &str) -> Result<()> {
     let done = json!({"status": {"capacity": {"storage": size}}}).to_string();
-    room.kubectl(&["patch", "pvc", claim, "--subresource=status", "--type=merge", "--patch", &done])
+    room.kubectl(&["patch", "pvc", pvc_name, "--subresource=status", "--type=merge", "--patch", &done])
         .await
         .map(drop)
 }
@@ -118,15 +124,15 @@ pub(super) async fn volume_grows_without_the_room(world: &mut World) -> Result<S
     let namespace = world.namespace;
     let cluster = world.cluster.clone();
     expand_volume(world.lounge(), "40Mi").await?;
-    // Each of these was refused while the spec had the smaller size.
+    // These updates must be accepted although the spec still has the smaller size.
     let room = ["chatroom", NAME, "--namespace", namespace];
     cluster.kubectl(&[&["label"], &room[..], &["e2e=grown"]].concat()).await?;
     cluster.kubectl(&[&["scale"], &room[..], &["--replicas=1"]].concat()).await?;
     let smaller = json!({"spec": {"mode": {"stateful": {"storage": {"size": "36Mi"}}}}}).to_string();
-    let refused =
+    let patched =
         cluster.kubectl(&[&["patch"], &room[..], &["--type=merge", "--patch", &smaller]].concat()).await;
-    let refusal = format!("{:#}", refused.err().context("a size below that of the volume was accepted")?);
-    ensure!(refusal.contains("status.volumeSize"), "{refusal}");
+    let rejection = format!("{:#}", patched.err().context("a size below that of the volume was accepted")?);
+    ensure!(rejection.contains("status.volumeSize"), "{rejection}");
     Ok(String::new())
 }
 
@@ -135,7 +141,7 @@ pub(super) async fn room_is_created_again_around_its_objects(world: &mut World) 
     let before = group(world)?.reconnects();
     let uid = |object: &serde_json::Value| object["metadata"]["uid"].clone();
     let old = uid(&world.lounge().get().await?);
-    // The same spec: another one would replace the pod.
+    // Reuse the same spec, because a different spec would replace the pod.
     let again = world.lounge().manifest().await?;
     let pod = uid(&world.lounge().pod().await?);
     let cluster = world.cluster.clone();
@@ -151,7 +157,7 @@ pub(super) async fn room_is_created_again_around_its_objects(world: &mut World) 
     group.check(WITHIN).await
 }
 
-/// Rooms without an image of their own, which follow the operator's default.
+/// Names of two rooms that set no image and therefore use the operator's default image.
 const FOLLOWERS: [&str; 2] = ["early", "late"];
 
 pub(super) async fn rooms_are_updated_one_after_the_other(world: &mut World) -> Result<String> {
@@ -174,10 +180,10 @@ spec:
     let old = world.node_image.clone();
     world.node_image = build_another_image(world, "upgrade").await?;
     install_operator(world, &["--wait"]).await?;
-    let (mut waited, mut interrupted, mut looks) = (false, 0, 0);
+    let (mut waited, mut interrupted, mut polls) = (false, 0, 0);
     let deadline = Instant::now() + WITHIN;
     loop {
-        let (mut updated, mut away) = (0, 0_usize);
+        let (mut updated, mut unavailable) = (0, 0_usize);
         for name in FOLLOWERS {
             let room = world.room(namespace, name);
             let pod = room.pod().await.unwrap_or_default();
@@ -185,13 +191,13 @@ spec:
                 && pod["metadata"]["deletionTimestamp"].is_null();
             let new = pod["spec"]["containers"][0]["image"] == world.node_image.as_str();
             updated += usize::from(ready && new);
-            away += usize::from(!ready);
+            unavailable += usize::from(!ready);
             let reconciling = condition(&room.get().await?, "Reconciling");
             waited |= reconciling.is_some_and(|found| found.message.contains("first"));
         }
-        ensure!(away < 2, "both rooms are interrupted at once");
-        interrupted += away;
-        looks += 1;
+        ensure!(unavailable < 2, "both rooms are interrupted at once");
+        interrupted += unavailable;
+        polls += 1;
         if updated == 2 {
             break;
         }
@@ -203,5 +209,5 @@ spec:
     world.cluster.kubectl(&rooms).await?;
     world.node_image = old;
     install_operator(world, &["--wait"]).await?;
-    Ok(format!("a room was away in {interrupted} of {looks} looks, never both"))
+    Ok(format!("a room was unavailable in {interrupted} of {polls} polls, never both"))
 }

@@ -1,4 +1,4 @@
-//! The kubectl plugin, through kubectl and as a user with only the role `edit`.
+//! Tests the kubectl plugin by running it through kubectl, mostly as a user who has only the `edit` role.
 
 use std::{collections::BTreeSet, os::unix::fs::symlink, time::Duration};
 
@@ -17,10 +17,13 @@ use crate::room::Room;
 
 const WITHIN: Duration = Duration::from_secs(240);
 
-/// A room in a namespace with the Pod Security level *restricted*, where all traffic is denied.
+/// Test fixture for running the kubectl plugin against a room.
+///
+/// The room's namespace enforces the `restricted` Pod Security level and denies all network traffic by
+/// default.
 struct Desk<'a> {
     room: Room<'a>,
-    /// Has the plugin, and the files that it reads and writes.
+    /// Temporary directory that contains the plugin and serves as its working directory.
     folder: TempDir,
 }
 
@@ -39,20 +42,23 @@ impl<'a> Desk<'a> {
         Ok(Self { room, folder })
     }
 
-    /// Runs `kubectl chatroom`, and checks its exit code and that it says these words. Returns its standard output.
-    async fn run(&self, line: &str, code: i32, words: &[&str]) -> Result<String> {
+    /// Runs `kubectl chatroom` and returns its standard output.
+    ///
+    /// Fails unless the command exits with `expected_code` and prints every string in `expected_output`.
+    async fn run(&self, arguments: &str, expected_code: i32, expected_output: &[&str]) -> Result<String> {
         let script = r#"cd "$0" && PATH="$0:$PATH" exec kubectl chatroom "$@""#;
         let folder = self.folder.path().to_string_lossy();
         let mut args = vec!["-c", script, &folder];
-        args.extend(line.split(' ').chain(["-n", self.room.namespace]));
-        let ended = timeout(WITHIN, self.room.cluster.spawn("sh", &args)?.wait_with_output()).await;
-        let ended = ended.with_context(|| format!("`kubectl chatroom {line}` does not end"))??;
-        let stdout = String::from_utf8(ended.stdout)?;
-        let all = format!("{}{stdout}", String::from_utf8_lossy(&ended.stderr));
+        args.extend(arguments.split(' ').chain(["-n", self.room.namespace]));
+        let output = timeout(WITHIN, self.room.cluster.spawn("sh", &args)?.wait_with_output()).await;
+        let output = output.with_context(|| format!("`kubectl chatroom {arguments}` timed out"))??;
+        let stdout = String::from_utf8(output.stdout)?;
+        let all = format!("{}{stdout}", String::from_utf8_lossy(&output.stderr));
         ensure!(
-            ended.status.code() == Some(code) && words.iter().all(|word| all.contains(word)),
-            "`kubectl chatroom {line}` should exit with {code} and say {words:?}; {}:\n{all}",
-            ended.status
+            output.status.code() == Some(expected_code)
+                && expected_output.iter().all(|word| all.contains(word)),
+            "`kubectl chatroom {arguments}` should exit with {expected_code} and print {expected_output:?}; {}:\n{all}",
+            output.status
         );
         Ok(stdout)
     }
@@ -65,7 +71,7 @@ impl<'a> Desk<'a> {
         Ok(self.room.pods().await?.iter().map(|pod| pod["metadata"]["uid"].to_string()).collect())
     }
 
-    /// Deletes the room with its objects, and leaves its manifest in `room.json`.
+    /// Saves the room's manifest to `room.json`, then deletes the room and waits until its objects are gone.
     async fn delete_room(&self) -> Result<()> {
         std::fs::write(self.folder.path().join("room.json"), self.room.manifest().await?)?;
         self.room.kubectl(&["delete", "chatroom/desk"]).await?;
@@ -76,7 +82,7 @@ impl<'a> Desk<'a> {
             .map(drop)
     }
 
-    /// Checks that `backups` has left nothing, and removes the namespace.
+    /// Checks that `kubectl chatroom backups` left no objects behind, then deletes the namespace.
     async fn finish(self) -> Result<()> {
         let nothing_is_left = || async {
             let all = self.room.kubectl(&["get", "jobs,pods,networkpolicies", "--output=name"]).await?;
@@ -117,7 +123,7 @@ pub(super) async fn plugin_operates_a_room(world: &mut World) -> Result<String> 
     ensure!(room.manifest().await? == manifest, "the restart has changed the spec");
     group.check(WITHIN).await?;
     group.quit(WITHIN).await?;
-    // As a tool does that replaces the ChatRoom.
+    // Remove the annotation, as a tool that replaces the whole ChatRoom would.
     room.kubectl(&["annotate", "chatroom/desk", "chatroom.dev/restarted-at-"]).await?;
 
     let claim = json!({
@@ -140,16 +146,16 @@ pub(super) async fn plugin_operates_a_room(world: &mut World) -> Result<String> 
     client.send("JOIN #lounge").await?;
     client.send("PRIVMSG #lounge :private-message").await?;
     client.message("private-message", WITHIN).await?;
-    for (file, flags, has) in
+    for (file, flags, expected) in
         [("edit", " --as edit", "Left out: cannot find the operator"), ("admin", "", "became the leader")]
     {
         desk.run(&format!("report desk --file {file}{flags}"), 0, &[]).await?;
         let path = desk.folder.path().join(file);
         let all = room.cluster.run("tar", &["-xzOf", &path.to_string_lossy()], WITHIN).await?;
         let leak = all.lines().find(|line| line.contains("private-"));
-        ensure!(leak.is_none(), "the report has {leak:?}");
-        for word in [has, "#board", "TOKEN", "connected to a member", "kind: StatefulSet"] {
-            ensure!(all.contains(word), "the report of {file} lacks {word}");
+        ensure!(leak.is_none(), "the report contains private data: {leak:?}");
+        for word in [expected, "#board", "TOKEN", "connected to a member", "kind: StatefulSet"] {
+            ensure!(all.contains(word), "the report {file} is missing {word}");
         }
     }
     ensure!(desk.uids().await? == after, "the nodes were restarted again");

@@ -1,4 +1,4 @@
-//! `spec.backup` and `spec.restore`, with the commands of docs/backup.md.
+//! Tests `spec.backup` and `spec.restore`, using the commands in docs/backup.md.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::room::Room;
 const WITHIN: Duration = Duration::from_secs(150);
 const SECRET: &str = "bucket";
 
-/// A server that speaks S3, outside of the cluster.
+/// A bucket on an S3-compatible test server that runs outside the cluster.
 pub(super) struct Bucket(pub(super) TestServer);
 
 impl Bucket {
@@ -28,7 +28,7 @@ impl Bucket {
         json!({"s3": {"bucket": BUCKET, "prefix": "chat", "endpoint": endpoint, "secretName": SECRET}})
     }
 
-    /// The files in the folder of a room.
+    /// Returns the names of the backup files that the bucket holds for `room`.
     pub(super) fn backups(&self, room: Room<'_>) -> Vec<String> {
         self.0.files(&format!("chat/{}/{}", room.namespace, room.name))
     }
@@ -50,7 +50,7 @@ fn stateless() -> Value {
     json!({"stateless": {"shards": 2, "store": {"managed": {"size": "32Mi"}}}})
 }
 
-/// Creates a room with these fields in its spec, besides those that clients need.
+/// Creates a room from `spec`, adding the settings that the test clients need.
 pub(super) async fn create(room: Room<'_>, mut spec: Value) -> Result<()> {
     spec["node"] = json!({"imagePullPolicy": "Never", "drainDeadline": "10s"});
     spec["chat"] = json!({"history": {"maxMessages": 50_000}, "channels": [{"name": "#lounge"}]});
@@ -64,34 +64,35 @@ pub(super) async fn start_backup(room: Room<'_>, job: &str) -> Result<()> {
     room.kubectl(&["create", "job", job, "--from", &format!("cronjob/{}-backup", room.name)]).await.map(drop)
 }
 
-/// The ids and texts of the messages in #lounge.
-pub(super) async fn messages(room: Room<'_>, down: &[usize]) -> Result<Vec<(String, String)>> {
-    let address = room.irc_addresses(down).await?[0];
+/// Returns the ID and text of every message in the history of `#lounge`.
+pub(super) async fn messages(room: Room<'_>, excluded_nodes: &[usize]) -> Result<Vec<(String, String)>> {
+    let address = room.irc_addresses(excluded_nodes).await?[0];
     let whole = history::whole(address, "#lounge", "archivist").await?;
     Ok(whole.into_iter().map(|message| (message.msgid, message.text)).collect())
 }
 
-/// Lets people talk. Returns what they have said so far.
+/// Waits for the room's rollout and starts clients that send messages. Returns the clients and the message
+/// history so far.
 pub(super) async fn talk(room: Room<'_>) -> Result<(ClientGroup, Vec<(String, String)>)> {
     room.wait_rolled_out().await?;
     let group = ClientGroup::start(Endpoints::fixed(room.irc_addresses(&[]).await?), 2, 1).await?;
     Ok((group, messages(room, &[]).await?))
 }
 
-/// Checks that a restored room has what was said before its backup was started.
+/// Waits until `room` is restored from a backup, and checks that its history starts with `expected_messages`.
 pub(super) async fn begins_with(
     room: Room<'_>,
-    before: &[(String, String)],
-    down: &[usize],
+    expected_messages: &[(String, String)],
+    excluded_nodes: &[usize],
 ) -> Result<String> {
     room.wait_condition("Restored", "True", &[".tar.gz"], WITHIN).await?;
     room.wait_rolled_out().await?;
-    let found = messages(room, down).await?;
+    let found = messages(room, excluded_nodes).await?;
     ensure!(
-        !before.is_empty() && found.starts_with(before),
+        !expected_messages.is_empty() && found.starts_with(expected_messages),
         "{} messages of {} are back",
         found.len(),
-        before.len()
+        expected_messages.len()
     );
     Ok(format!("{} messages are back", found.len()))
 }
@@ -110,11 +111,12 @@ pub(super) async fn room_is_backed_up_to_a_volume(world: &mut World) -> Result<S
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "32Mi"}}},
     });
     cluster.apply(&claim.to_string()).await?;
-    let (room, place) = (world.room(namespace, "diary"), json!({"volume": {"claimName": "backups"}}));
+    let (room, location) = (world.room(namespace, "diary"), json!({"volume": {"claimName": "backups"}}));
     create(room, json!({"mode": stateless()})).await?;
     let (group, before) = talk(room).await?;
 
-    room.patch(json!({"backup": {"to": place, "schedule": "* * * * *", "timeZone": "Mars/Olympus"}})).await?;
+    room.patch(json!({"backup": {"to": location, "schedule": "* * * * *", "timeZone": "Mars/Olympus"}}))
+        .await?;
     room.wait_condition("BackedUp", "False", &["Mars/Olympus"], WITHIN).await?;
     room.wait_ready(WITHIN).await?;
     room.patch(json!({"backup": {"timeZone": null}})).await?;
@@ -124,7 +126,7 @@ pub(super) async fn room_is_backed_up_to_a_volume(world: &mut World) -> Result<S
     ends_undisturbed(group).await?;
 
     let copy = world.room(namespace, "copy");
-    create(copy, json!({"mode": stateful(1), "restore": {"from": place, "room": "diary"}})).await?;
+    create(copy, json!({"mode": stateful(1), "restore": {"from": location, "room": "diary"}})).await?;
     let found = begins_with(copy, &before, &[]).await?;
     room.kubectl(&["delete", "chatroom/diary", "chatroom/copy", "pvc/backups"]).await?;
     Ok(found)

@@ -1,4 +1,4 @@
-//! Several operators in one cluster: which of them manages which rooms.
+//! Tests which operator manages which rooms when several operators run in one cluster.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use super::{
 use crate::room::{OPERATOR_NAMESPACE, RoomSpec, condition};
 
 const WITHIN: Duration = Duration::from_secs(90);
-/// How long a room without an operator is watched; an operator would have written its status by
-/// then.
+/// How long to watch a room to confirm that no operator manages it. An operator would write the room's status
+/// within this time.
 const OBSERVED_FOR: Duration = Duration::from_secs(5);
 
 pub(super) async fn second_operator_is_refused(world: &mut World) -> Result<String> {
@@ -23,15 +23,15 @@ pub(super) async fn second_operator_is_refused(world: &mut World) -> Result<Stri
     let values = operator_values(world);
     let values: Vec<&str> = values.iter().map(String::as_str).collect();
     let chart = ["second", "charts/chatroom-operator", "--namespace", "elsewhere"];
-    // Helm refuses to adopt the Lease for these rooms, which another release owns.
+    // Helm must fail, because another release already owns the cluster-wide operator's Lease.
     let create = ["--create-namespace"];
-    let refusal = match cluster.helm(&[&["install"], &chart[..], &create, &values].concat()).await {
+    let helm_error = match cluster.helm(&[&["install"], &chart[..], &create, &values].concat()).await {
         Ok(_) => anyhow::bail!("helm installed a second operator for all namespaces"),
         Err(error) => format!("{error:#}"),
     };
     ensure!(
-        refusal.contains("chatroom-operator-cluster"),
-        "helm's error does not name the Lease:\n{refusal}"
+        helm_error.contains("chatroom-operator-cluster"),
+        "helm's error does not name the Lease:\n{helm_error}"
     );
     // An install that bypasses helm is stopped by the operator itself.
     let room_before = world.lounge().get().await?["metadata"]["resourceVersion"].clone();
@@ -45,8 +45,8 @@ pub(super) async fn second_operator_is_refused(world: &mut World) -> Result<Stri
         .until("the second operator logs that another one manages these rooms", WITHIN, || async {
             let log = cluster.kubectl(&["logs", deployment, "--namespace", "elsewhere"]).await?;
             let holder = format!("{OPERATOR_NAMESPACE}/chatroom-operator/");
-            let says = log.contains("managed by another operator already") && log.contains(&holder);
-            Ok(if says { Ok(()) } else { Err(log) })
+            let is_reported = log.contains("managed by another operator already") && log.contains(&holder);
+            Ok(if is_reported { Ok(()) } else { Err(log) })
         })
         .await;
     let pods = cluster.json(&["get", deployment, "--namespace", "elsewhere"]).await?;
@@ -107,8 +107,8 @@ pub(super) async fn namespace_has_its_own_operator(world: &mut World) -> Result<
                 let events = ["get", "events", "--namespace", namespace, "--field-selector"];
                 let events = cluster.json(&[&events[..], &["reason=LeftToOtherOperator"]].concat()).await?;
                 let note = events["items"][0]["message"].as_str().unwrap_or_default();
-                let says = note.contains("has an operator of its own") && note.contains(namespace);
-                Ok(if says { Ok(()) } else { Err(events.to_string()) })
+                let is_reported = note.contains("has an operator of its own") && note.contains(namespace);
+                Ok(if is_reported { Ok(()) } else { Err(events.to_string()) })
             })
             .await?;
         let policy = cluster.json(&["get", "networkpolicy", "den", "--namespace", namespace]).await?;
@@ -121,8 +121,7 @@ pub(super) async fn namespace_has_its_own_operator(world: &mut World) -> Result<
         );
     }
 
-    // Uninstalling the operator of some namespaces deletes its Leases, and the cluster-wide operator
-    // takes over.
+    // Uninstalling a namespaced operator deletes its Leases, so the cluster-wide operator takes over.
     cluster.helm(&["uninstall", "chatroom-operator", "--namespace", "team", "--wait"]).await?;
     for namespace in ["team", "club"] {
         cluster
@@ -145,8 +144,8 @@ async fn wait_for_operator(world: &World, namespace: &str) -> Result<()> {
     Ok(())
 }
 
-/// Adds a namespace that does not exist to those that the operator in `team` watches. The operator is
-/// ready nevertheless, and names the namespace.
+/// Makes the operator watch a nonexistent namespace, and checks that it stays ready and logs the missing
+/// namespace.
 async fn missing_namespace_is_named(world: &World) -> Result<()> {
     let operator = ["deployment/chatroom-operator", "--namespace", "team"];
     let watched = ["WATCH_NAMESPACE=team,club,missing"];
@@ -159,14 +158,16 @@ async fn missing_namespace_is_named(world: &World) -> Result<()> {
     world.cluster.until("the operator names the missing namespace", WITHIN, named).await
 }
 
-/// Replaces the operator of the other scenarios, and its Lease.
+/// Installs the operator into a custom namespace with kustomize, and checks that a room becomes Ready.
+///
+/// This first uninstalls the operator that the other scenarios use, along with its Lease.
 pub(super) async fn kustomize_sets_the_namespace(world: &mut World) -> Result<String> {
     const NAMESPACE: &str = "kustomized";
     let cluster = &world.cluster;
     cluster.helm(&["uninstall", "chatroom-operator", "--namespace", OPERATOR_NAMESPACE, "--wait"]).await?;
-    let folder = std::env::temp_dir().join(format!("chatroom-e2e-{}-kustomize", std::process::id()));
-    let rendered = kustomized(world, &folder, NAMESPACE).await;
-    std::fs::remove_dir_all(&folder)?;
+    let directory = std::env::temp_dir().join(format!("chatroom-e2e-{}-kustomize", std::process::id()));
+    let rendered = kustomized(world, &directory, NAMESPACE).await;
+    std::fs::remove_dir_all(&directory)?;
     cluster
         .kubectl_with_input(&["apply", "--server-side", "--force-conflicts", "--filename", "-"], &rendered?)
         .await?;
@@ -176,10 +177,12 @@ pub(super) async fn kustomize_sets_the_namespace(world: &mut World) -> Result<St
     Ok(String::new())
 }
 
-/// Checks that `images:` leaves no default image in any plain manifest. Returns the base for all namespaces.
-async fn kustomized(world: &World, folder: &std::path::Path, namespace: &str) -> Result<String> {
-    std::fs::create_dir_all(folder)?;
-    let path = folder.display().to_string();
+/// Renders the cluster-wide installation manifests with kustomize, using `namespace` and the test images.
+///
+/// Also checks that kustomize's `images` field replaces every default image in each installation manifest.
+async fn kustomized(world: &World, directory: &std::path::Path, namespace: &str) -> Result<String> {
+    std::fs::create_dir_all(directory)?;
+    let path = directory.display().to_string();
     world.cluster.run("cp", &["--recursive", "manifests", &path], WITHIN).await?;
     let images = [
         ("localhost/chat/operator", &world.operator_image),
@@ -194,7 +197,7 @@ async fn kustomized(world: &World, folder: &std::path::Path, namespace: &str) ->
         let kustomization = serde_json::json!({
             "namespace": namespace, "resources": [resource], "components": components, "images": replacements,
         });
-        std::fs::write(folder.join("kustomization.yaml"), kustomization.to_string())?;
+        std::fs::write(directory.join("kustomization.yaml"), kustomization.to_string())?;
         let text = world.cluster.kubectl(&["kustomize", &path]).await?;
         let is_left = |line: &&str| {
             images.iter().any(|(default, ours)| line.contains(default) && !line.contains(*ours))
@@ -209,7 +212,10 @@ async fn kustomized(world: &World, folder: &std::path::Path, namespace: &str) ->
     render("manifests", &[], namespace).await
 }
 
-/// Follows [`kustomize_sets_the_namespace`], whose operator it replaces.
+/// Installs the single-namespace manifest, and checks that the operator cannot create Deployments in other
+/// namespaces.
+///
+/// This runs after [`kustomize_sets_the_namespace`] and removes the operator installed there.
 pub(super) async fn plain_manifest_keeps_rooms_apart(world: &mut World) -> Result<String> {
     const ROOMS: &str = "chatrooms";
     let cluster = &world.cluster;
@@ -238,7 +244,7 @@ pub(super) async fn plain_manifest_keeps_rooms_apart(world: &mut World) -> Resul
     Ok(String::new())
 }
 
-/// The manifest for one namespace, with the namespace and images replaced as its comments say.
+/// Returns `install-namespaced.yaml` with the test images and the namespace `plain` substituted.
 fn plain_install(world: &World) -> Result<String> {
     Ok(with_images(world, "manifests/install-namespaced.yaml")?.replace("chatroom-system", "plain"))
 }

@@ -1,4 +1,4 @@
-//! A platform team's ordinary days with one stateless room.
+//! Scenarios for routine operations on a stateless room.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -11,7 +11,7 @@ use super::World;
 use crate::room::{OPERATOR_NAMESPACE, Room, node_of};
 
 const NAME: &str = "office";
-/// Below the ports that Kubernetes chooses by itself.
+/// Fixed NodePort for IRC. It is below the range from which Kubernetes allocates ports automatically.
 const PORT: u16 = 30_067;
 const WITHIN: Duration = Duration::from_secs(90);
 const ANSWERED_WITHIN: Duration = Duration::from_secs(20);
@@ -20,7 +20,8 @@ fn office(world: &World) -> Room<'_> {
     world.room(world.namespace, NAME)
 }
 
-/// The pods whose nodes run. The object of a pod stays a moment longer.
+/// Returns the room's pods in the `Running` phase. This excludes pods that have stopped but are not deleted
+/// yet.
 async fn running(room: Room<'_>) -> Result<Vec<Value>> {
     Ok(room.pods().await?.into_iter().filter(|pod| pod["status"]["phase"] == "Running").collect())
 }
@@ -77,10 +78,10 @@ spec:
 "
     );
     room.cluster.apply(&manifest).await?;
-    // The operator watches even an old Lease for a minute.
+    // The operator observes even a long-expired Lease for a minute before it takes over.
     room.wait_value("/status/observedGeneration", 1.into(), 2 * WITHIN).await?;
     room.wait_rolled_out().await?;
-    // Otherwise every restart of the operator in another track would hold this one up.
+    // Otherwise the stale Lease would delay this track whenever another track restarts the operator.
     room.kubectl(&["delete", "lease", "chatroom-operator"]).await?;
     let pods = room.pods().await?;
     let requests = &pods.first().context("no pod")?["spec"]["containers"][0]["resources"]["requests"];
@@ -117,7 +118,8 @@ pub(super) async fn stopping_node_accepts_clients(world: &mut World) -> Result<S
     let pod = running(room).await?.pop().context("no pod")?;
     let address = room.cluster.node_ports(PORT, &[])[node_of(&pod)?];
     room.kubectl(&["delete", "pod", name_of(&pod)?, "--wait=false"]).await?;
-    // Long after a node without the delay has refused clients, and well within the delay.
+    // Six seconds is well within the shutdown delay, and long after a chat node without that delay would
+    // reject clients.
     let (end, mut welcomed) = (Instant::now() + Duration::from_secs(6), 0);
     while Instant::now() < end {
         guest(address, &format!("late{welcomed}")).await.context("a client was not welcomed")?;
@@ -127,7 +129,7 @@ pub(super) async fn stopping_node_accepts_clients(world: &mut World) -> Result<S
     Ok(format!("{welcomed} clients were welcomed"))
 }
 
-/// Lets the built-in autoscaler shrink the room of two nodes, which has no clients.
+/// Enables the built-in autoscaler and waits until it scales the idle room down from two replicas to one.
 async fn shrink(room: Room<'_>) -> Result<()> {
     room.patch(json!({"autoscaling": {"maxReplicas": 2, "connectionsPerNode": 10, "scaleDownAfter": "1s"}}))
         .await?;
@@ -167,7 +169,7 @@ pub(super) async fn dead_kubernetes_node_blocks_nothing(world: &mut World) -> Re
         let path = format!("/api/v1/namespaces/{OPERATOR_NAMESPACE}/pods/{operator}:8080/proxy/metrics");
         let metrics = room.cluster.kubectl(&["get", "--raw", &path]).await?;
         let is_count = |line: &str| line.contains("room_connections{") && line.contains(NAME);
-        ensure!(metrics.lines().any(is_count), "the room has no number of connections");
+        ensure!(metrics.lines().any(is_count), "the operator exports no connection count for the room");
         shrink(room).await
     };
     let while_off = while_off.await;
@@ -184,7 +186,7 @@ pub(super) async fn failed_pod_blocks_nothing(world: &mut World) -> Result<Strin
     let pods = room.pods().await?;
     let pod = pods.iter().find(|pod| pod["metadata"]["deletionTimestamp"].is_null()).context("no pod")?;
     let pod = format!("pod/{}", name_of(pod)?);
-    // The kubelet ends it as it does with an evicted one.
+    // An expired deadline makes the kubelet terminate the pod in the same way as an eviction.
     room.kubectl(&["patch", &pod, "--patch", r#"{"spec": {"activeDeadlineSeconds": 1}}"#]).await?;
     room.kubectl(&["wait", &pod, "--for=jsonpath={.status.phase}=Failed", "--timeout=90s"]).await?;
     shrink(room).await?;

@@ -25,7 +25,7 @@ use crate::room::RoomSpec;
 
 const NAME: &str = "vault";
 const SECRET: &str = "vault-certificate";
-/// Host name in the certificate.
+/// Host name for which the test certificate is issued.
 const HOST: &str = "chat.example.org";
 const WITHIN: Duration = Duration::from_secs(90);
 const ANSWER: Duration = Duration::from_secs(10);
@@ -64,8 +64,8 @@ pub(super) async fn room_serves_over_tls(world: &mut World) -> Result<String> {
     Ok("IRC and the web page, with a Secret that was created after the room".into())
 }
 
-/// Creates a self-signed certificate; returns the manifest of its Secret, and the certificate to
-/// trust.
+/// Generates a self-signed certificate. Returns the manifest of its TLS Secret, and the certificate for
+/// clients to trust.
 fn certificate(namespace: &str) -> Result<(String, CertificateDer<'static>)> {
     let key = KeyPair::generate()?;
     let certificate = CertificateParams::new([HOST.to_owned()])?.self_signed(&key)?;
@@ -95,16 +95,16 @@ async fn connect(address: SocketAddr, authority: &CertificateDer<'static>) -> Re
         .context("the TLS handshake failed")
 }
 
-/// Reads until the received text contains `end`; returns the text.
-async fn until(stream: &mut TlsStream<TcpStream>, end: &str) -> Result<String> {
+/// Reads from `stream` until the received text contains `pattern`, and returns that text.
+async fn until(stream: &mut TlsStream<TcpStream>, pattern: &str) -> Result<String> {
     let mut received = String::new();
     let mut buffer = [0; 4096];
     let deadline = Instant::now() + ANSWER;
-    while !received.contains(end) {
+    while !received.contains(pattern) {
         let read = timeout_at(deadline, stream.read(&mut buffer))
             .await
-            .with_context(|| format!("did not receive {end:?} within {ANSWER:?}, only {received}"))??;
-        ensure!(read > 0, "the connection was closed before {end:?}: {received}");
+            .with_context(|| format!("did not receive {pattern:?} within {ANSWER:?}, only {received}"))??;
+        ensure!(read > 0, "the connection was closed before {pattern:?}: {received}");
         received.push_str(&String::from_utf8_lossy(&buffer[..read]));
     }
     Ok(received)

@@ -1,4 +1,5 @@
-//! Runs the scenarios: rooms in tracks side by side, since most of a scenario is waiting.
+//! Selects and runs scenarios. Scenarios are grouped into tracks, which run concurrently because most of
+//! their time is spent waiting.
 
 use std::{
     cmp::Reverse,
@@ -17,59 +18,63 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{ALL, World, install, print_diagnostics, run_one};
+use super::{ALL, World, install, print_diagnostics, run_scenario};
 use crate::room::{Room, ready_rooms};
 
-/// How long a room may need to recover from what a scenario of another track did to the cluster.
+/// Timeout for a room to recover after a concurrently running scenario has disrupted the cluster.
 const SETTLES_WITHIN: Duration = Duration::from_secs(90);
-/// Time limit of a scenario. Its waits have shorter ones, with better messages.
+/// Overall timeout for a scenario. Individual waits have shorter timeouts with more specific error messages.
 const LIMIT: Duration = Duration::from_mins(25);
-/// The same for a long scenario, which may compile programs.
+/// Overall timeout for a scenario marked [`Flag::Long`], which may need to compile binaries.
 const LONG_LIMIT: Duration = Duration::from_mins(50);
-/// Number of scenarios in the table of the slowest.
+/// Number of slowest scenarios that are listed at the end of a run.
 const SLOWEST: usize = 12;
 
-/// Scenarios that run one after the other, in a namespace of their own.
+/// A group of scenarios that run sequentially and share a namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Track {
-    /// Installs the product, before all others.
+    /// Scenarios that install the CRDs and the operator. They run before all other scenarios.
     SetUp,
-    /// A room of one node.
+    /// Scenarios for the single-node room named `lounge`.
     Lounge,
-    /// A stateless room.
+    /// Scenarios for the stateless multi-node room named `plaza`.
     Plaza,
-    /// A stateful room of several nodes.
+    /// Scenarios for the stateful multi-node room named `forum`.
     Forum,
-    /// Rooms that only one scenario uses.
+    /// Independent scenarios, each of which creates its own rooms.
     Others,
-    /// Rooms that a platform team changes, also by mistake.
+    /// Scenarios for a platform team's routine changes and mistakes.
     Team,
-    /// Rooms that are backed up and restored.
+    /// Scenarios that back up and restore rooms.
     Backups,
-    /// Scenarios that fill the cluster or add an autoscaler to it, after the tracks above.
+    /// Scenarios that use the whole cluster or install an autoscaler. They run after the concurrent tracks
+    /// have finished.
     Scale,
-    /// The week in which everything goes wrong, also the operator's version.
+    /// The `bad_week` scenario, which simulates a series of incidents, including operator rollbacks.
     Week,
-    /// Scenarios that install another operator, after all others.
+    /// Scenarios that replace the installed operator. They run after all other scenarios.
     Last,
 }
 
-/// Tracks that can run without the others, after [`Track::SetUp`]. All of them together take over an hour.
+/// A subset of the scenarios that can run on its own after installation. Running all stages takes over an
+/// hour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Stage {
-    /// A room of one node, rooms that a team changes, and backups.
+    /// Scenarios for single-node rooms, routine changes and backups.
     Rooms,
-    /// A stateless and a stateful room of several nodes.
+    /// Scenarios for stateless and stateful rooms with multiple nodes.
     MultiNode,
-    /// A thousand rooms, other autoscalers, and a room that is larger than its volumes.
+    /// Scenarios with a thousand rooms, external autoscalers, and a message history that exceeds one volume.
     Scale,
-    /// Scenarios that install the product in other ways.
+    /// Scenarios that test alternative installation methods.
     Installations,
-    /// Mistakes and outages that must delete nothing.
+    /// A series of mistakes and outages, none of which may lose data.
     BadWeek,
 }
 
-/// Each list runs beside the others. One more would use up two cores, and everything would take four times as long.
+/// Groups of scenario tracks that run concurrently. The tracks within a group run sequentially.
+///
+/// A sixth group would saturate a two-core host and make the run four times slower.
 pub(super) const SIDE_BY_SIDE: [&[Track]; 5] =
     [&[Track::Lounge], &[Track::Plaza], &[Track::Forum], &[Track::Others], &[Track::Team, Track::Backups]];
 
@@ -98,23 +103,25 @@ impl Track {
     }
 }
 
+/// A property of a scenario that affects when it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flag {
-    /// Stops a Kubernetes node, the API server or the operator, which every room would notice. No
-    /// scenario of another track runs at the same time.
-    Alone,
-    /// Also runs with `--standard`, in the README's test command.
+    /// The scenario must not run concurrently with others, because it stops a Kubernetes node, the API server
+    /// or the operator.
+    Exclusive,
+    /// The scenario is included in `--standard`, the subset that the README's test command runs.
     Standard,
-    /// Runs only with `--full` or by name.
+    /// The scenario is slow, and runs only with `--full` or when selected by name.
     Long,
-    /// Needs SeaweedFS, and without it runs only by name.
+    /// The scenario needs SeaweedFS as an S3 server. If SeaweedFS is not installed, the scenario runs only
+    /// when selected by name.
     ObjectStore,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
     pub name: &'static str,
-    pub text: &'static str,
+    pub description: &'static str,
     pub track: Track,
     pub flags: &'static [Flag],
 }
@@ -125,20 +132,20 @@ impl Scenario {
     }
 }
 
-/// The options that select scenarios. Without any, all but the long ones run.
+/// Command-line options that select the scenarios to run. By default, all scenarios run except the long ones.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Selection {
-    /// Run only these scenarios, in the order of the full list; each builds on what earlier ones of its
-    /// track left in the cluster.
+    /// Run only the named scenarios, in their usual order. A scenario may depend on state left by earlier
+    /// scenarios of its track.
     #[arg(long = "scenario", value_name = "NAME")]
     scenarios: Vec<String>,
-    /// Run this scenario after those that it builds on: the installation, and the earlier ones of its track.
+    /// Run the named scenario and its prerequisites: the installation and the earlier scenarios of its track.
     #[arg(long, value_name = "NAME")]
     up_to: Vec<String>,
-    /// Run only the scenarios of the README's test command.
+    /// Run only the standard subset of scenarios, as the README's test command does.
     #[arg(long, conflicts_with_all = ["scenarios", "up_to", "full", "stage"])]
     standard: bool,
-    /// Run the long scenarios too.
+    /// Also run the long scenarios.
     #[arg(long)]
     full: bool,
     /// Run only the scenarios of this stage.
@@ -147,7 +154,7 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Selects exactly the scenarios with these names.
+    /// Creates a selection of exactly the named scenarios.
     pub fn named(names: &[&str]) -> Self {
         Self { scenarios: names.iter().map(|name| (*name).to_owned()).collect(), ..Self::default() }
     }
@@ -180,14 +187,15 @@ impl Selection {
         Ok(selected)
     }
 
-    /// Whether `scenario` must run before one of the `later` scenarios that `--up-to` names.
+    /// Returns whether `scenario` is a prerequisite of a scenario in `later` that was selected with
+    /// `--up-to`.
     fn is_prerequisite(&self, scenario: &Scenario, later: &[Scenario]) -> bool {
         let mut targets = later.iter().filter(|target| self.up_to.iter().any(|name| name == target.name));
         targets.any(|target| [Track::SetUp, target.track].contains(&scenario.track))
     }
 }
 
-/// The result of a run.
+/// Summary of a test run.
 #[derive(Debug, Default)]
 pub struct Outcome {
     pub passed: usize,
@@ -195,10 +203,11 @@ pub struct Outcome {
     pub failed: Vec<&'static str>,
 }
 
-/// The state that the tracks share.
+/// Runs the selected scenarios, and holds the state shared by concurrent tracks.
 struct Run {
-    chosen: Vec<Scenario>,
-    /// Held by every scenario, exclusively by those that run alone.
+    selected: Vec<Scenario>,
+    /// Lock on the cluster. Scenarios marked [`Flag::Exclusive`] take the write lock, and all other scenarios
+    /// take a read lock.
     cluster: RwLock<()>,
     /// Number of scenarios that have started.
     started: AtomicUsize,
@@ -206,11 +215,11 @@ struct Run {
     failed: Mutex<Vec<&'static str>>,
 }
 
-/// Runs the scenarios. The first failure stops all tracks.
-pub async fn run(world: &mut World, chosen: Vec<Scenario>) -> Result<Outcome> {
+/// Builds the images and runs the selected scenarios. No further scenario starts after the first failure.
+pub async fn run(world: &mut World, selected: Vec<Scenario>) -> Result<Outcome> {
     install::build_images(world).await?;
     let run =
-        Run { chosen, cluster: RwLock::new(()), started: AtomicUsize::new(0), failed: Mutex::default() };
+        Run { selected, cluster: RwLock::new(()), started: AtomicUsize::new(0), failed: Mutex::default() };
     let mut times = run.track(Track::SetUp, world).await;
     let lanes = join_all(SIDE_BY_SIDE.map(|tracks| run.one_after_the_other(tracks, world))).await;
     for (passed, ended) in lanes.into_iter().flatten() {
@@ -233,20 +242,21 @@ pub async fn run(world: &mut World, chosen: Vec<Scenario>) -> Result<Outcome> {
 type Passed = Vec<(&'static str, Duration)>;
 
 impl Run {
-    /// Runs each track in a world of its own, and returns that too.
+    /// Runs `tracks` sequentially, each with its own [`World`]. Returns the passed scenarios and the final
+    /// state of each track.
     async fn one_after_the_other(&self, tracks: &[Track], world: &World) -> Vec<(Passed, World)> {
-        let mut ended = Vec::new();
+        let mut results = Vec::new();
         for track in tracks {
             let mut world = world.beside(track.namespace());
-            ended.push((self.track(*track, &mut world).await, world));
+            results.push((self.track(*track, &mut world).await, world));
         }
         ended
     }
 
     async fn track(&self, track: Track, world: &mut World) -> Passed {
         let mut passed = Vec::new();
-        for scenario in self.chosen.iter().filter(|scenario| scenario.track == track) {
-            let (shared, exclusive) = if scenario.has(Flag::Alone) {
+        for scenario in self.selected.iter().filter(|scenario| scenario.track == track) {
+            let (shared, exclusive) = if scenario.has(Flag::Exclusive) {
                 (None, Some(self.cluster.write().await))
             } else {
                 (Some(self.cluster.read().await), None)
@@ -254,9 +264,9 @@ impl Run {
             if !self.failed.lock().expect("no panic").is_empty() {
                 break;
             }
-            let Scenario { name, text, .. } = scenario;
+            let Scenario { name, description, .. } = scenario;
             let number = self.started.fetch_add(1, Ordering::Relaxed) + 1;
-            eprintln!("--- [{number} of {}] {name}: {text}", self.chosen.len());
+            eprintln!("--- [{number} of {}] {name}: {description}", self.selected.len());
             let start = Instant::now();
             let limit = if scenario.has(Flag::Long) { LONG_LIMIT } else { LIMIT };
             let outcome = match settle(track, world).await {
@@ -285,25 +295,28 @@ impl Run {
     }
 }
 
-/// A scenario that runs alone ends only when the rooms of the other tracks are as ready as it found them.
+/// Runs a scenario and returns its summary.
+///
+/// If the scenario is marked [`Flag::Exclusive`], this also waits until all previously Ready rooms of other
+/// tracks are Ready again.
 async fn run_and_clean_up(scenario: &Scenario, world: &mut World) -> Result<String> {
-    let mut bystanders = Vec::new();
-    if scenario.has(Flag::Alone) {
+    let mut other_rooms = Vec::new();
+    if scenario.has(Flag::Exclusive) {
         let others = SIDE_BY_SIDE.into_iter().flatten().map(|track| track.namespace());
         for namespace in others.filter(|namespace| *namespace != world.namespace) {
             let names = ready_rooms(&world.cluster, namespace).await?;
-            bystanders.extend(names.into_iter().map(|name| (namespace, name)));
+            other_rooms.extend(names.into_iter().map(|name| (namespace, name)));
         }
     }
-    let found = run_one(scenario.name, world).await?;
-    for (namespace, name) in &bystanders {
+    let found = run_scenario(scenario.name, world).await?;
+    for (namespace, name) in &other_rooms {
         let recovered = world.room(namespace, name).wait_ready(SETTLES_WITHIN).await;
         recovered.with_context(|| format!("the room {namespace}/{name} of another track did not recover"))?;
     }
     Ok(found)
 }
 
-/// Waits until the track's room and clients have recovered from what ran alone in another track.
+/// Waits until the track's room and clients have recovered from any disruption caused by another track.
 async fn settle(track: Track, world: &World) -> Result<()> {
     let Some(group) = &world.group else { return Ok(()) };
     let room = match track {

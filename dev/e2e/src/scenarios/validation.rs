@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 
 use super::World;
 
-/// An invalid spec, and words that the error message must contain.
+/// Invalid ChatRoom specs, each with the substrings that the API server's error message must contain.
 const INVALID_SPECS: &[(&str, &[&str])] = &[
     ("{}", &["mode"]),
     ("{mode: {}}", &["spec.mode", "exactly one of", "stateful: {}"]),
@@ -49,9 +49,9 @@ pub(super) async fn invalid_specs_are_rejected(world: &mut World) -> Result<Stri
         let manifest = format!(
             "apiVersion: chatroom.dev/v1alpha1\nkind: ChatRoom\nmetadata: {{name: nonsense, namespace: {namespace}}}\nspec: {spec}\n"
         );
-        let refusal = world.cluster.refusal(&manifest).await?;
+        let rejection = world.cluster.refusal(&manifest).await?;
         for word in *words {
-            ensure!(refusal.contains(word), "the error for {spec} does not mention {word:?}:\n{refusal}");
+            ensure!(rejection.contains(word), "the error for {spec} does not mention {word:?}:\n{rejection}");
         }
     }
     Ok(format!("{} specs rejected", INVALID_SPECS.len()))

@@ -1,4 +1,4 @@
-//! Mistakes with the only volume of a room.
+//! Scenarios that recover from mistakes involving the volume of a single-node room.
 
 use std::time::Duration;
 
@@ -17,14 +17,14 @@ async fn claim(room: Room<'_>) -> Result<Value> {
     room.cluster.json(&["get", "pvc", CLAIM, "--namespace", room.namespace]).await
 }
 
-/// Sets the size of the spec, and waits until the claim requests `expected`.
-async fn resize(room: Room<'_>, size: &str, expected: &str) -> Result<()> {
+/// Sets the storage size in the room's spec, and waits until the PVC requests `expected_size`.
+async fn resize(room: Room<'_>, size: &str, expected_size: &str) -> Result<()> {
     room.patch(json!({"mode": {"stateful": {"storage": {"size": size}}}})).await?;
     let is_requested = || async {
         let requested = claim(room).await?["spec"]["resources"]["requests"]["storage"].clone();
-        Ok(if requested == expected { Ok(()) } else { Err(requested.to_string()) })
+        Ok(if requested == expected_size { Ok(()) } else { Err(requested.to_string()) })
     };
-    room.cluster.until(&format!("the claim requests {expected}"), WITHIN, is_requested).await
+    room.cluster.until(&format!("the PVC requests {expected_size}"), WITHIN, is_requested).await
 }
 
 pub(super) async fn volume_size_is_taken_back(world: &mut World) -> Result<String> {
@@ -48,8 +48,8 @@ pub(super) async fn deleted_claim_is_saved(world: &mut World) -> Result<String> 
     let room = world.room(world.namespace, NAME);
     let found = claim(room).await?;
     let options = &found["metadata"]["annotations"]["argocd.argoproj.io/sync-options"];
-    ensure!(options == "Prune=false,Delete=false", "Argo CD would prune the claim: {options}");
-    let volume = found["spec"]["volumeName"].as_str().context("the claim has no volume")?;
+    ensure!(options == "Prune=false,Delete=false", "Argo CD would prune the PVC: {options}");
+    let volume = found["spec"]["volumeName"].as_str().context("the PVC has no volume")?;
     let mut client = guest(room.irc_addresses(&[]).await?[0], "writer").await?;
     client.send("JOIN #lounge").await?;
     client.send("PRIVMSG #lounge :keep this").await?;
@@ -63,14 +63,14 @@ pub(super) async fn deleted_claim_is_saved(world: &mut World) -> Result<String> 
     };
     // A CSI driver would have done this when it expanded the volume.
     patch_volume(json!({"spec": {"capacity": found["status"]["capacity"]}})).await?;
-    // The steps of docs/operations.md.
+    // Follow the recovery steps in docs/operations.md.
     patch_volume(json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}})).await?;
     room.patch(json!({"paused": true})).await?;
     room.wait_value("/status/summary", "Paused".into(), WITHIN).await?;
     room.kubectl(&["scale", "statefulset", NAME, "--replicas=0"]).await?;
     room.kubectl(&["wait", "pvc", CLAIM, "--for=delete", "--timeout=90s"]).await?;
     patch_volume(json!({"spec": {"claimRef": {"uid": null, "resourceVersion": null}}})).await?;
-    // A claim that does not name the volume may get a new one.
+    // Reuse the old spec with its `volumeName`. Without that field, the PVC might be bound to a new volume.
     let metadata = json!({"name": CLAIM, "namespace": room.namespace, "labels": {"chatroom.dev/room": NAME}});
     let again = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": found["spec"]});
     room.cluster.apply(&again.to_string()).await?;

@@ -1,7 +1,8 @@
-//! A week in which everything goes wrong, and nothing is lost.
+//! Simulates a week of mistakes and outages, and checks that no data is lost.
 //!
-//! `team.rs` has the room and what people made in it, `witness.rs` checks that no condition is green without a reason,
-//! and `rollback.rs` has the day on which the charts go back to the last release.
+//! - `fixture.rs` sets up the room and its data.
+//! - `condition_checks.rs` checks that the room's conditions are accurate.
+//! - `rollback.rs` rolls the charts back to the latest release.
 
 mod rollback;
 mod team;
@@ -22,7 +23,7 @@ use crate::service::pods_behind;
 
 pub(super) const NAMESPACE: &str = "week";
 const WITHIN: Duration = Duration::from_secs(240);
-/// Time for which a mistake stands before somebody notices it.
+/// How long a simulated mistake stays in effect before it is corrected.
 const UNNOTICED: Duration = Duration::from_secs(20);
 const S3_IS_AWAY: Duration = Duration::from_mins(2);
 
@@ -33,13 +34,13 @@ pub(super) async fn bad_week(world: &mut World) -> Result<String> {
     let days = async {
         let mut group =
             ClientGroup::start(pods_behind(&world.cluster, NAMESPACE, team.room.name), 2, 1).await?;
-        let people = (&team, &group);
-        day("a bad merge", people, bad_merge(&team)).await?;
-        day("a blank Secret", people, blank_secret(&team)).await?;
-        day("a rollback, the operator first", people, released.operator_first(world, &team)).await?;
-        day("a rollback, the CRDs first", people, released.crds_first(world, &team)).await?;
-        day("S3 is away", people, s3_is_away(&team)).await?;
-        day("a quota stops Jobs", people, quota_stops_jobs(&team)).await?;
+        let subjects = (&team, &group);
+        day("a bad merge", subjects, bad_merge(&team)).await?;
+        day("a blank Secret", subjects, blank_secret(&team)).await?;
+        day("a rollback, the operator first", subjects, released.operator_first(world, &team)).await?;
+        day("a rollback, the CRDs first", subjects, released.crds_first(world, &team)).await?;
+        day("an S3 outage", subjects, s3_is_away(&team)).await?;
+        day("a quota stops Jobs", subjects, quota_stops_jobs(&team)).await?;
         let checked = group.check(WITHIN).await?;
         group.quit(WITHIN).await?;
         eprintln!("    the store is lost");
@@ -54,20 +55,21 @@ pub(super) async fn bad_week(world: &mut World) -> Result<String> {
     Ok(checked)
 }
 
-/// Lets something happen while people talk, and checks that it has cost nothing.
+/// Runs `incident` while clients send messages, then checks that the room is healthy and has lost no data.
 async fn day(
     name: &str,
     (team, group): (&Team<'_>, &ClientGroup),
-    events: impl Future<Output = Result<()>>,
+    incident: impl Future<Output = Result<()>>,
 ) -> Result<()> {
     eprintln!("    {name}");
     let before = messages(team.room, &[]).await?;
-    events.await.context(name.to_owned())?;
+    incident.await.context(name.to_owned())?;
     team.is_well(&before).await.with_context(|| format!("after {name}"))?;
     group.wait_progress(WITHIN).await
 }
 
-/// A channel and the accounts are gone from the values, and both limits are too low.
+/// Deploys and then reverts faulty Helm values. They drop a channel and all accounts, and lower the history
+/// and backup retention limits.
 async fn bad_merge(team: &Team<'_>) -> Result<()> {
     let mut values = team.values.clone();
     values["chat"] = json!({"channels": [{"name": "#lounge"}], "history": {"maxMessages": 10}});
@@ -126,7 +128,10 @@ async fn quota_stops_jobs(team: &Team<'_>) -> Result<()> {
     room.kubectl(&["delete", "quota", "no-jobs"]).await.map(drop)
 }
 
-/// The room takes more backups of its empty store than it keeps, and is then restored as its status says.
+/// Deletes the store's volume, and checks that the room can be restored from the backup named in its status.
+///
+/// Before restoring, it takes enough backups of the empty store to exceed the retention limit. The last good
+/// backup must survive this.
 async fn store_is_lost(team: &Team<'_>) -> Result<()> {
     let room = team.room;
     let before = messages(room, &[]).await?;

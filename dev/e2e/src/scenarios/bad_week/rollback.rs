@@ -1,4 +1,5 @@
-//! Takes both charts back to the last release, with its real operator, and forward again.
+//! Rolls both charts back to the latest release, using that release's operator binary, and upgrades them
+//! again.
 
 use std::path::PathBuf;
 
@@ -11,7 +12,9 @@ use crate::scenarios::{
     install::{install_crds, install_operator, install_operator_from},
 };
 
-/// An image that does not exist. The nodes must keep theirs, since older ones cannot read their log.
+/// Nonexistent chat node image that is configured during a rollback.
+///
+/// The chat nodes must keep their current image, because an older version cannot read their log.
 const OLD_NODES: &str = "localhost/chat/chat-node:released";
 
 pub(super) struct Release {
@@ -27,7 +30,8 @@ impl Release {
         Ok(Self { sources, image })
     }
 
-    /// In the order of the documentation.
+    /// Rolls back the operator before the CRDs, as the documentation recommends, and then upgrades both
+    /// again.
     pub(super) async fn operator_first(&self, world: &World, team: &Team<'_>) -> Result<()> {
         let cron_job = cron_job_uid(team).await?;
         self.roll_operator_back(world, team).await?;
@@ -38,7 +42,10 @@ impl Release {
         ends_with_the_same_backups(team, &cron_job).await
     }
 
-    /// In the other order, both ways. The new operator meets the old CRD twice.
+    /// Rolls back the CRDs before the operator, and then upgrades the operator before the CRDs.
+    ///
+    /// Both steps use the opposite of the documented order, so the new operator runs against the old CRD
+    /// twice.
     pub(super) async fn crds_first(&self, world: &World, team: &Team<'_>) -> Result<()> {
         let cron_job = cron_job_uid(team).await?;
         install_crds(world, &self.sources).await?;
@@ -64,10 +71,12 @@ async fn cron_job_uid(team: &Team<'_>) -> Result<String> {
     team.room.kubectl(&["get", &name, "--output=jsonpath={.metadata.uid}"]).await
 }
 
-/// The old CRD has removed the fields that it did not know, so Git brings them back.
-async fn ends_with_the_same_backups(team: &Team<'_>, cron_job: &str) -> Result<()> {
+/// Redeploys the room, and checks that backups work and that the backup CronJob was not recreated.
+///
+/// Redeploying restores the spec fields that the old CRD pruned.
+async fn ends_with_the_same_backups(team: &Team<'_>, expected_cron_job_uid: &str) -> Result<()> {
     team.room.deploy(&team.values).await?;
     team.room.wait_condition("BackedUp", "True", &[".tar.gz.age"], WITHIN).await?;
-    ensure!(cron_job_uid(team).await? == cron_job, "the CronJob was deleted");
+    ensure!(cron_job_uid(team).await? == expected_cron_job_uid, "the CronJob was deleted");
     Ok(())
 }

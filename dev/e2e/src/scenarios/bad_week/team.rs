@@ -1,4 +1,5 @@
-//! The room of the week as Git has it, and what people have made in it.
+//! Test fixture for the `bad_week` scenario: the room, its Helm values, and the data that users created in
+//! it.
 
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ use crate::{
 
 pub(super) const PASSWORD: &str = "correct-horse";
 pub(super) const KEEP: usize = 2;
-/// A declared and a registered channel, in which nobody stays.
+/// Channels that have history but no members. The first is declared in the spec, and the second is registered
+/// with ChanServ.
 const QUIET_CHANNELS: [&str; 2] = ["#ops", "#olgas"];
 const NOTE: &str = "keep this";
 const ANSWER: Duration = Duration::from_secs(10);
@@ -27,14 +29,15 @@ const WARNINGS: [&str; 5] = ["Stalled", "DeletionPending", "RetentionHeld", "Acc
 
 pub(super) struct Team<'a> {
     pub(super) room: Room<'a>,
-    /// Of the chart `chatroom`.
+    /// Helm values for the `chatroom` chart.
     pub(super) values: Value,
     pub(super) bucket: &'a Bucket,
     chatctl: String,
 }
 
 impl<'a> Team<'a> {
-    /// Installs the room, with its `restore` from the first day, and lets olga register a channel.
+    /// Installs the room with backup and restore configured, registers a channel as the user `olga`, and
+    /// takes a first backup.
     pub(super) async fn found(world: &'a World, bucket: &'a Bucket) -> Result<Self> {
         let room = world.room(NAMESPACE, "team");
         let key = age::pq::Identity::generate();
@@ -93,7 +96,8 @@ impl<'a> Team<'a> {
         accounts::sign_in(self.room.irc_addresses(&[]).await?[0], "olga", PASSWORD).await
     }
 
-    /// Tries slowly, since a node refuses every password after ten wrong ones.
+    /// Signs in as `olga`, retrying at long intervals. A chat node temporarily rejects every password after
+    /// ten failed attempts.
     async fn signed_in(&self) -> Result<Connection> {
         for _ in 0..8 {
             if let Some(connection) = self.sign_in().await? {
@@ -104,14 +108,16 @@ impl<'a> Team<'a> {
         self.sign_in().await?.context("olga cannot sign in")
     }
 
-    /// Takes a backup as `kubectl chatroom backup` does.
+    /// Takes a backup with `chatctl backup`, which is equivalent to `kubectl chatroom backup`.
     pub(super) async fn back_up(&self) -> Result<()> {
         let backup = ["backup", self.room.name, "--namespace", NAMESPACE];
         self.room.cluster.run(&self.chatctl, &backup, WITHIN).await.map(drop)
     }
 
-    /// Checks that no warning is left, and that everything is there. `before` are earlier messages in #lounge.
-    pub(super) async fn is_well(&self, before: &[(String, String)]) -> Result<()> {
+    /// Checks that the room has no warning conditions and that its account, channels and messages are intact.
+    ///
+    /// The history of `#lounge` must start with `expected_messages`.
+    pub(super) async fn is_well(&self, expected_messages: &[(String, String)]) -> Result<()> {
         let room = self.room;
         let has_no_warning = || async {
             let found = room.get().await?;
@@ -123,10 +129,15 @@ impl<'a> Team<'a> {
         room.wait_condition("BackedUp", "True", &[], WITHIN).await?;
 
         let found = messages(room, &[]).await?;
-        ensure!(found.starts_with(before), "#lounge has {} messages, and had {}", found.len(), before.len());
+        ensure!(
+            found.starts_with(expected_messages),
+            "#lounge has {} messages, and had {}",
+            found.len(),
+            expected_messages.len()
+        );
         let mut olga = self.signed_in().await?;
         olga.send("PRIVMSG ChanServ :INFO #olgas").await?;
-        let info = olga.wait_for("ChanServ's answer", ANSWER, |line| line.nick() == "ChanServ").await?;
+        let info = olga.wait_for("ChanServ's reply", ANSWER, |line| line.nick() == "ChanServ").await?;
         ensure!(!info.param(1).contains("not registered"), "{}", info.param(1));
         olga.send("QUIT").await?;
         for channel in QUIET_CHANNELS {

@@ -1,4 +1,4 @@
-//! Compares the conditions of a room with what is true, while other things happen.
+//! Background checks that a room's status conditions stay accurate during a scenario.
 
 use std::time::Duration;
 
@@ -12,17 +12,22 @@ use crate::{
     scenarios::scheduled_backup::Bucket,
 };
 
-/// The schedule, the minute for a Job to start and its timeout; half a minute for a backup just before its time,
-/// and as much for an operator that is being replaced.
+/// Maximum age of the latest backup while the `BackedUp` condition is `True`.
+///
+/// This is the sum of:
+/// - one minute each for the schedule interval, the Job's startup and the Job's timeout
+/// - 30 seconds for a backup taken shortly before its scheduled time
+/// - 30 seconds for an operator replacement
 const OLDEST_GOOD_BACKUP: SignedDuration = SignedDuration::from_mins(4);
 const LISTED_EVERY: Duration = Duration::from_secs(10);
 const READ_EVERY: Duration = Duration::from_millis(500);
 
-/// Runs `events`, and fails as soon as one of these conditions has another status.
+/// Runs `action` while polling the room's conditions. Fails as soon as a condition differs from its
+/// `(type, status)` pair in `expected`.
 pub(super) async fn throughout(
     room: Room<'_>,
     expected: &[(&str, &str)],
-    events: impl Future<Output = Result<()>>,
+    action: impl Future<Output = Result<()>>,
 ) -> Result<()> {
     let watch = async {
         loop {
@@ -38,16 +43,17 @@ pub(super) async fn throughout(
         }
     };
     tokio::select! {
-        ended = events => ended,
+        result = action => result,
         failed = watch => failed,
     }
 }
 
-/// Returns only if `BackedUp` is true without a young backup in the bucket.
+/// Polls the room and the bucket indefinitely. Returns an error if the `BackedUp` condition is `True`
+/// although the bucket has no recent backup.
 pub(super) async fn backups(room: Room<'_>, bucket: &Bucket) -> Error {
     let mut newest = Timestamp::MIN;
     loop {
-        // The room is missing while it is created again.
+        // The room does not exist while it is being recreated.
         let backed_up = room.get().await.ok().and_then(|found| condition(&found, "BackedUp"));
         let now = Timestamp::now();
         let names = block_in_place(|| bucket.backups(room));
@@ -56,7 +62,7 @@ pub(super) async fn backups(room: Room<'_>, bucket: &Bucket) -> Error {
             backed_up.filter(|found| found.status == "True" && newest < now - OLDEST_GOOD_BACKUP)
         {
             return anyhow!(
-                "BackedUp was True at {now}, and the newest backup is of {newest}: {}",
+                "BackedUp was True at {now}, and the latest backup was taken at {newest}: {}",
                 found.message
             );
         }

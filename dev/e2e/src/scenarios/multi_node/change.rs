@@ -1,5 +1,5 @@
-//! Rollouts of multi-node rooms: a successful one, one with a bad image, and one without the
-//! operator.
+//! Rollout scenarios for multi-node rooms: a normal rollout, a rollout of a bad image, and a rollout while
+//! the operator is down.
 
 use anyhow::{Context, Result, ensure};
 
@@ -18,16 +18,16 @@ pub(in crate::scenarios) async fn rollout_moves_each_client_once(world: &mut Wor
     disruption.end(world, "a rollout of all nodes").await
 }
 
-/// Waits until all pods have this memory limit and are ready.
-async fn wait_rolled_out(world: &World, limit: &str) -> Result<()> {
+/// Waits until all pods are ready and have the memory limit `memory_limit`.
+async fn wait_rolled_out(world: &World, memory_limit: &str) -> Result<()> {
     // Pods start one after the other, and each may take half a minute while other tracks keep the host busy.
-    let within = WITHIN * u32::try_from(world.multi_node_room.nodes)?;
+    let time_limit = WITHIN * u32::try_from(world.multi_node_room.nodes)?;
     world
         .cluster
-        .until("all pods have the new spec", within, || async {
+        .until("all pods have the new spec", time_limit, || async {
             let pods = multi_node_room(world).pods().await?;
             let new = |pod: &&serde_json::Value| {
-                pod["spec"]["containers"][0]["resources"]["limits"]["memory"] == limit
+                pod["spec"]["containers"][0]["resources"]["limits"]["memory"] == memory_limit
             };
             let (new, all) = (pods.iter().filter(new).count(), pods.len());
             Ok(if new == all && all as u64 == world.multi_node_room.nodes {

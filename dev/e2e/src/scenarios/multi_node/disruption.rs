@@ -1,5 +1,5 @@
-//! Measures the effect of one operation on the room's clients: which connections ended, how long
-//! the pauses were, and whether any client was disconnected without need.
+//! Measures how an operation affects a room's clients: which connections closed, how long acknowledgements
+//! were delayed, and whether any client was disconnected unnecessarily.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,21 +12,23 @@ use serde_json::Value;
 
 use super::{WITHIN, World, group, multi_node_room, scale::spread_clients, start_clients};
 
-/// C7: after the operation, all writers get acknowledgements again within this time.
+/// Timeout for all sending clients to receive acknowledgements again after a disruption (liveness invariant
+/// C7).
 const HEALED_WITHIN: Duration = Duration::from_secs(5);
-/// C7: after the operation, all clients have received all messages within this time.
+/// Timeout for all clients to receive all messages after a disruption (liveness invariant C7).
 const EQUAL_WITHIN: Duration = Duration::from_secs(30);
 
-/// An operation in progress, with the state of the clients and pods before it.
+/// Tracks a disruptive operation on a room. Holds the state of the clients and pods from before the
+/// operation.
 pub(super) struct Disruption {
     mark: Vec<usize>,
     pods: BTreeMap<String, PodIncarnation>,
 }
 
-/// A pod's uid, and the number of restarts of its container.
+/// A pod's UID and container restart count. The pair changes whenever the pod is replaced or restarted.
 type PodIncarnation = (String, u64);
 
-/// The clients' pauses during one operation.
+/// The longest gap between acknowledgements that each client observed during one operation.
 pub struct Pauses {
     pub what: &'static str,
     pub pauses: Vec<Pause>,
@@ -46,24 +48,26 @@ impl Disruption {
         Ok(Self { mark: group.mark(), pods })
     }
 
-    /// Pods that were deleted, replaced or restarted since the start.
+    /// Returns the names of the pods that were deleted, replaced or restarted since the operation started.
     pub(super) async fn gone(&self, world: &World) -> Result<BTreeSet<String>> {
         let now = pod_incarnations(world).await?;
         let gone = self.pods.iter().filter(|(name, pod_incarnation)| now.get(*name) != Some(pod_incarnation));
         Ok(gone.map(|(name, _)| name.clone()).collect())
     }
 
-    /// Waits until the room has recovered; then checks that no message was lost, and that only
-    /// connections to deleted, replaced or restarted pods ended. `what` names the operation.
-    pub(super) async fn end(self, world: &mut World, what: &'static str) -> Result<String> {
-        self.end_with(world, what, BTreeSet::new()).await
+    /// Waits until the room has recovered, verifies the clients, and returns a summary.
+    ///
+    /// Fails if a message was lost, or if a connection to an undisrupted pod closed. The clients' delays are
+    /// recorded under the label `operation`.
+    pub(super) async fn end(self, world: &mut World, operation: &'static str) -> Result<String> {
+        self.end_with(world, operation, BTreeSet::new()).await
     }
 
-    /// Like [`Disruption::end`], but connections to the pods in `unreachable` may have ended too.
+    /// Like [`Disruption::finish`], but also allows connections to the pods in `unreachable` to have closed.
     pub(super) async fn end_with(
         self,
         world: &mut World,
-        what: &'static str,
+        operation: &'static str,
         unreachable: BTreeSet<String>,
     ) -> Result<String> {
         multi_node_room(world).wait_ready(WITHIN).await?;
@@ -88,8 +92,8 @@ impl Disruption {
             );
         }
         let longest = |moved: bool| {
-            let of = pauses.iter().filter(|pause| pause.resumes && pause.moved == moved);
-            of.max_by_key(|pause| pause.longest).map_or("-".to_owned(), |pause| {
+            let matching = pauses.iter().filter(|pause| pause.resumes && pause.moved == moved);
+            matching.max_by_key(|pause| pause.longest).map_or("-".to_owned(), |pause| {
                 format!("{:.1} s {:?}", pause.longest.as_secs_f64(), pause.causes)
             })
         };
@@ -100,7 +104,7 @@ impl Disruption {
             longest(false),
             longest(true)
         );
-        world.pauses.push(Pauses { what, pauses });
+        world.pauses.push(Pauses { what: operation, pauses });
         Ok(summary)
     }
 }

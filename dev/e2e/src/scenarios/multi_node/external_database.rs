@@ -1,4 +1,4 @@
-//! Rooms whose log is in a database or stream outside of the cluster.
+//! Scenarios for rooms that store their log in PostgreSQL or NATS JetStream outside the cluster.
 
 use std::time::Duration;
 
@@ -39,8 +39,9 @@ pub(in crate::scenarios) async fn room_uses_jetstream(world: &mut World) -> Resu
     .await
 }
 
-/// Scales and rolls out a room under load, and restarts its database. `restart` returns the server, which
-/// is needed until the end.
+/// Tests a room with an external database: scales it, rolls it out and restarts the database, all under load.
+///
+/// `restart` returns the server handle, so that the server keeps running until the test ends.
 async fn use_database<S: Send + 'static>(
     world: &World,
     kind: &'static str,

@@ -99,9 +99,9 @@ async fn talk(world: &World) -> Result<String> {
     cluster
         .until("the store has restarted and is ready", WITHIN, || async {
             let pod = cluster.json(&server).await?;
-            let runs =
+            let has_restarted =
                 restarts(&pod) > restarts(&before) && pod["status"]["containerStatuses"][0]["ready"] == true;
-            Ok(if runs { Ok(()) } else { Err("not yet".into()) })
+            Ok(if has_restarted { Ok(()) } else { Err("not yet".into()) })
         })
         .await?;
     room.wait_nodes(2, WITHIN).await?;
@@ -109,7 +109,7 @@ async fn talk(world: &World) -> Result<String> {
     let found = clients.check(Duration::from_secs(30)).await?;
     let ended = clients.ended_since(&mark);
     ensure!(ended.is_empty(), "the restart of the store disconnected clients: {ended:?}");
-    // No NetworkPolicy protects this store: the check gets further than with a managed store.
+    // Unlike a managed store, this store has no NetworkPolicy, so the check pod can connect to it.
     let address = format!("{SECRET}.{namespace}:6379");
     let output = run_check_pod(world, "anybody", &[&address, "--timeout", "5"], PodPhase::Failed).await?;
     ensure!(

@@ -1,4 +1,4 @@
-//! Faults of multi-node rooms: pods, Kubernetes nodes and the API server fail.
+//! Scenarios in which pods, Kubernetes nodes or the API server fail while a multi-node room is in use.
 
 use std::collections::BTreeSet;
 
@@ -13,11 +13,11 @@ use crate::{
 };
 
 const KILLS: usize = 6;
-/// Number of kills for a room that tolerates the loss of one node: each waits until the room has
-/// recovered from the previous one.
+/// Number of pods to kill in the stateful room. The room tolerates only one failure, so it must recover
+/// between kills.
 const KILLS_ONE_BY_ONE: usize = 3;
 const BETWEEN_KILLS: Duration = Duration::from_millis(2_500);
-/// How long the API server is down.
+/// Duration of the simulated API server outage.
 const OUTAGE: Duration = Duration::from_secs(8);
 
 pub(in crate::scenarios) async fn pods_are_killed(world: &mut World) -> Result<String> {
@@ -28,7 +28,7 @@ pub(in crate::scenarios) async fn pods_are_killed(world: &mut World) -> Result<S
     let mut killed = BTreeSet::new();
     let one_by_one = world.multi_node_room.log == Log::Replicated;
     for number in 0..if one_by_one { KILLS_ONE_BY_ONE } else { KILLS } {
-        // On a busy host, pods take longer to return than the kills to follow each other.
+        // On a busy host, a pod may take longer to restart than the interval between kills.
         let room = multi_node_room(world);
         let two_are_ready = || async {
             let count = ready_pods(&room).await?.len();
@@ -70,18 +70,20 @@ async fn ready_pods(room: &Room<'_>) -> Result<Vec<serde_json::Value>> {
     Ok(pods)
 }
 
-/// A Kubernetes node with clients on it but without the store, and the room's pods on it.
+/// Finds a Kubernetes node that serves clients and does not run the room's store.
+///
+/// Returns the node's index and the names of the room's pods on it.
 pub(super) async fn node_with_clients(world: &mut World) -> Result<(usize, BTreeSet<String>)> {
     let store = multi_node_room(world).pods_of("chat-store").await?;
     let with_store = store.first().map(node_of).transpose()?;
     let occupied = group(world)?.pods();
     let pods = multi_node_room(world).pods().await?;
     for node in (0..world.cluster.nodes).filter(|node| Some(*node) != with_store) {
-        let here = pods.iter().filter(|pod| node_of(pod).is_ok_and(|at| at == node));
-        let here: BTreeSet<String> =
-            here.filter_map(|pod| pod["metadata"]["name"].as_str().map(str::to_owned)).collect();
-        if !here.is_disjoint(&occupied) {
-            return Ok((node, here));
+        let pods_on_node = pods.iter().filter(|pod| node_of(pod).is_ok_and(|at| at == node));
+        let pods_on_node: BTreeSet<String> =
+            pods_on_node.filter_map(|pod| pod["metadata"]["name"].as_str().map(str::to_owned)).collect();
+        if !pods_on_node.is_disjoint(&occupied) {
+            return Ok((node, pods_on_node));
         }
     }
     anyhow::bail!("all clients are on the Kubernetes node of the store")
@@ -94,32 +96,33 @@ async fn wait_unreachable(world: &World, node: usize) -> Result<()> {
     world.cluster.kubectl(&wait).await.map(drop)
 }
 
-/// Takes a Kubernetes node with clients down with the `devcluster` command `fail`, and brings it
-/// back with `mend`.
+/// Makes a Kubernetes node with connected clients fail and recover, and verifies the effect on the clients.
+///
+/// `fail_command` and `recover_command` are `devcluster` subcommands.
 async fn fail_kubernetes_node(
     world: &mut World,
-    what: &'static str,
-    fail: &'static str,
-    mend: &'static str,
+    operation: &'static str,
+    fail_command: &'static str,
+    recover_command: &'static str,
 ) -> Result<String> {
     let disruption = Disruption::begin(world).await?;
-    let (node, here) = node_with_clients(world).await?;
-    world.cluster.devcluster(&[fail, &node.to_string()]).await?;
-    let away = async {
+    let (node, pods_on_node) = node_with_clients(world).await?;
+    world.cluster.devcluster(&[fail_command, &node.to_string()]).await?;
+    let during_outage = async {
         wait_unreachable(world, node).await?;
         // Clients on other Kubernetes nodes, and those that reconnected there, get
         // acknowledgements.
         let group = world.group.as_ref().context("no clients are running")?;
         group.wait_progress(Duration::from_secs(10)).await
     };
-    let away = away.await;
-    world.cluster.devcluster(&[mend, &node.to_string()]).await?;
-    away?;
+    let during_outage = during_outage.await;
+    world.cluster.devcluster(&[recover_command, &node.to_string()]).await?;
+    during_outage?;
     multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WITHIN).await?;
-    let ended = group(world)?.pods();
-    ensure!(!ended.is_empty(), "no client is connected");
-    let pods = here.len();
-    let found = disruption.end_with(world, what, here).await?;
+    let connected_pods = group(world)?.pods();
+    ensure!(!connected_pods.is_empty(), "no client is connected");
+    let pods = pods_on_node.len();
+    let found = disruption.end_with(world, operation, pods_on_node).await?;
     spread_clients(world).await?;
     Ok(format!("node{node} with {pods} pods; {found}"))
 }
@@ -136,19 +139,20 @@ pub(in crate::scenarios) async fn api_server_is_down(world: &mut World) -> Resul
     let disruption = Disruption::begin(world).await?;
     world.cluster.devcluster(&["api-server", "stop"]).await?;
     sleep(OUTAGE).await;
-    let answers = world.cluster.kubectl(&["get", "--raw", "/readyz", "--request-timeout=2s"]).await.is_ok();
-    let talked = match world.group.as_ref() {
+    let is_responding =
+        world.cluster.kubectl(&["get", "--raw", "/readyz", "--request-timeout=2s"]).await.is_ok();
+    let progress = match world.group.as_ref() {
         Some(group) => group.wait_progress(Duration::from_secs(5)).await,
         None => Ok(()),
     };
     world.cluster.devcluster(&["api-server", "start"]).await?;
-    ensure!(!answers, "the API server still answers after `devcluster api-server stop`");
-    talked?;
+    ensure!(!is_responding, "the API server still responds after `devcluster api-server stop`");
+    progress?;
     world
         .cluster
-        .until("the API server answers", WITHIN, || async {
-            let nodes = world.cluster.kubectl(&["get", "--raw", "/readyz"]).await?;
-            Ok(if nodes == "ok" { Ok(()) } else { Err(nodes) })
+        .until("the API server responds", WITHIN, || async {
+            let readiness = world.cluster.kubectl(&["get", "--raw", "/readyz"]).await?;
+            Ok(if readiness == "ok" { Ok(()) } else { Err(readiness) })
         })
         .await?;
     multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WITHIN).await?;

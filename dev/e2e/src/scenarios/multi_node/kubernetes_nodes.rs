@@ -1,4 +1,4 @@
-//! Kubernetes nodes of the stateful room: one is drained, one is lost for good.
+//! Scenarios in which a Kubernetes node of the stateful room is drained or permanently lost.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,11 +13,12 @@ use super::{
 };
 use crate::room::node_of;
 
-/// One more than the room has nodes, so that a replaced chat node gets a Kubernetes node of its
-/// own.
+/// Number of Kubernetes nodes that these scenarios need. It exceeds the room's size by one, so that a
+/// replacement pod gets its own node.
 pub(super) const KUBERNETES_NODES: usize = 4;
-/// Time limit for a replacement: Kubernetes evicts the pods of the lost node first, and the
-/// operator adds a pod a minute later.
+/// Timeout for replacing a chat node whose Kubernetes node is lost.
+///
+/// Kubernetes must first evict the pod, and the operator adds a replacement pod a minute later.
 const REPLACED_WITHIN: Duration = Duration::from_secs(240);
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
@@ -44,12 +45,13 @@ pub(in crate::scenarios) async fn stateful_room_is_on_a_drained_kubernetes_node(
     Ok(format!("{pod} on node{node}; {found}"))
 }
 
-/// The last failover that the room's status reports.
+/// Returns the `lastFailover` field of the room's status.
 async fn failovers(world: &World) -> Result<serde_json::Value> {
     Ok(multi_node_room(world).get().await?["status"]["lastFailover"].clone())
 }
 
-/// A pod that leads at least one shard, and its Kubernetes node.
+/// Finds a pod that is the Raft leader of at least one shard. Returns its name and the index of its
+/// Kubernetes node.
 async fn leader(world: &World) -> Result<(String, usize)> {
     let room = multi_node_room(world).get().await?;
     let rows = room["status"]["nodes"].as_array().context("no nodes in the status")?;
@@ -60,14 +62,16 @@ async fn leader(world: &World) -> Result<(String, usize)> {
     Ok((name.to_owned(), node_of(pod)?))
 }
 
-/// The additional pod that stands in while another one is unavailable for long. Clients may connect
-/// to it, and lose their connection when it is removed again.
+/// Returns a set containing the name of the extra pod that the operator adds when a chat node stays
+/// unavailable.
+///
+/// Clients may connect to this pod, and are disconnected when it is removed.
 fn additional() -> BTreeSet<String> {
     BTreeSet::from([format!("{}-{}", STATEFUL_ROOM.name, STATEFUL_ROOM.nodes)])
 }
 
-/// Drains a Kubernetes node. While the evicted chat node waits to come back there, the
-/// PodDisruptionBudget must refuse the eviction of every other one.
+/// Drains the Kubernetes node that runs `pod`, and checks that the PodDisruptionBudget blocks the eviction of
+/// any other chat node.
 async fn drain(world: &World, pod: &str, node: usize) -> Result<()> {
     let name = format!("node{node}");
     let all = ["--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=90s"];
@@ -96,28 +100,30 @@ pub(in crate::scenarios) async fn stateful_room_loses_a_kubernetes_node_for_good
     stateful_room::use_stateful_room(world);
     world.cluster.grow(KUBERNETES_NODES).await?;
     let disruption = Disruption::begin(world).await?;
-    let (node, here) = node_with_clients(world).await?;
+    let (node, lost_pods) = node_with_clients(world).await?;
     let name = format!("node{node}");
     world.cluster.devcluster(&["power-off", &node.to_string()]).await?;
-    let replaced = wait_replaced(world, &name, &here).await;
+    let replaced = wait_replaced(world, &name, &lost_pods).await;
     // Later scenarios need the Kubernetes node.
     world.cluster.devcluster(&["power-on", &node.to_string()]).await?;
     let ready = format!("node/{name}");
     world.cluster.kubectl(&["wait", &ready, "--for=condition=Ready", "--timeout=60s"]).await?;
     replaced?;
     world.cluster.kubectl(&["taint", "node", &name, &format!("{OUT_OF_SERVICE}-")]).await?;
-    let pods = here.len();
-    let unreachable = here.into_iter().chain(additional()).collect();
+    let pods = lost_pods.len();
+    let unreachable = lost_pods.into_iter().chain(additional()).collect();
     let found = disruption.end_with(world, "a Kubernetes node is lost for good", unreachable).await?;
     stateful_room::wait_for_guarantees(world, 1).await?;
     Ok(format!("{name} with {pods} pods; {found}"))
 }
 
-/// Waits until an additional pod has replaced those on a Kubernetes node that is off. Then marks
-/// that node as out of service, and waits until its pods run elsewhere and the additional one is
-/// removed.
-async fn wait_replaced(world: &World, node: &str, here: &BTreeSet<String>) -> Result<()> {
-    let before = volumes(world, here).await?;
+/// Waits until the chat nodes on a powered-off Kubernetes node have been replaced.
+///
+/// 1. Waits until the operator has added a replacement pod.
+/// 2. Taints the Kubernetes node as out of service.
+/// 3. Waits until `lost_pods` run elsewhere and the replacement pod is removed.
+async fn wait_replaced(world: &World, node: &str, lost_pods: &BTreeSet<String>) -> Result<()> {
+    let before = volumes(world, lost_pods).await?;
     world
         .cluster
         .until("an additional pod is a member and the room is fully replicated", REPLACED_WITHIN, || async {
@@ -125,13 +131,17 @@ async fn wait_replaced(world: &World, node: &str, here: &BTreeSet<String>) -> Re
             let rows = room["status"]["nodes"].as_array().context("no nodes in the status")?;
             let member =
                 |pod: &str| rows.iter().any(|row| row["pod"] == pod && row["membership"] == "Member");
-            let whole = room["status"]["guarantees"]["tolerates"]["now"] == 1;
+            let is_fully_replicated = room["status"]["guarantees"]["tolerates"]["now"] == 1;
             let joined = additional().iter().all(|pod| member(pod));
-            Ok(if joined && whole { Ok(()) } else { Err(room["status"]["message"].to_string()) })
+            Ok(if joined && is_fully_replicated {
+                Ok(())
+            } else {
+                Err(room["status"]["message"].to_string())
+            })
         })
         .await?;
     ensure!(
-        volumes(world, here).await? == before,
+        volumes(world, lost_pods).await? == before,
         "a volume was deleted although its Kubernetes node may come back"
     );
     let off = format!("{OUT_OF_SERVICE}=nodeshutdown:NoExecute");
@@ -149,7 +159,7 @@ async fn wait_replaced(world: &World, node: &str, here: &BTreeSet<String>) -> Re
         })
         .await?;
     multi_node_room(world).wait_nodes(STATEFUL_ROOM.nodes, REPLACED_WITHIN).await?;
-    let after = volumes(world, here).await?;
+    let after = volumes(world, lost_pods).await?;
     ensure!(
         after.iter().all(|(pod, uid)| before.get(pod) != Some(uid)),
         "a pod still uses its volume on {node}"
@@ -157,7 +167,7 @@ async fn wait_replaced(world: &World, node: &str, here: &BTreeSet<String>) -> Re
     Ok(())
 }
 
-/// Uids of the PersistentVolumeClaims of these pods, by pod.
+/// Returns the UID of each pod's PersistentVolumeClaim, keyed by pod name.
 async fn volumes(world: &World, pods: &BTreeSet<String>) -> Result<BTreeMap<String, String>> {
     let namespace = world.namespace;
     let mut volumes = BTreeMap::new();

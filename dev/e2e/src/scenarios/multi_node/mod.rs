@@ -1,6 +1,7 @@
-//! Scenarios of multi-node rooms, stateless and stateful. Clients whose pod keeps running may see a
-//! pause, but must stay connected; clients whose pod goes reconnect to another one. No message may
-//! be lost or duplicated.
+//! Scenarios for stateless and stateful rooms with multiple chat nodes.
+//!
+//! Clients whose pod keeps running may see a delay, but must stay connected. Clients whose pod stops
+//! reconnect to another pod. No message may be lost or duplicated.
 
 mod change;
 mod disruption;
@@ -59,22 +60,24 @@ pub(super) use store::{store_is_closed_to_other_pods, store_is_killed};
 pub(super) use unsafe_recovery::stateful_room_recovers_from_quorum_loss;
 pub(super) use volumes::stateful_room_grows_its_volumes;
 
-/// A multi-node room, and the numbers of nodes that the scenarios scale it to.
+/// Parameters of a multi-node test room, including the sizes to which it is scaled.
 #[derive(Clone, Copy, Debug)]
 pub struct MultiNodeRoom {
     pub name: &'static str,
     pub log: Log,
-    /// Number of nodes between the scenarios.
+    /// Number of chat nodes that the room has between scenarios.
     pub nodes: u64,
-    /// Smallest and largest number that the scaling scenarios use.
+    /// Smallest number of chat nodes that the scaling scenarios use.
     pub least: u64,
+    /// Largest number of chat nodes that the scaling scenarios use.
     pub most: u64,
-    /// Names of the two operations in the table of pauses.
+    /// Label of the scale-up operation in the benchmark report.
     pub growth: &'static str,
+    /// Label of the scale-down operation in the benchmark report.
     pub shrinking: &'static str,
 }
 
-/// The stateless room, with a managed store.
+/// The stateless test room, which keeps its log in an operator-managed store.
 pub const STATELESS_ROOM: MultiNodeRoom = MultiNodeRoom {
     name: "plaza",
     log: Log::ManagedStore,
@@ -84,7 +87,7 @@ pub const STATELESS_ROOM: MultiNodeRoom = MultiNodeRoom {
     growth: "2 → 8 nodes",
     shrinking: "8 → 2 nodes",
 };
-/// The stateful room, whose nodes replicate the log.
+/// The stateful test room, whose chat nodes replicate the log with Raft.
 pub(super) const STATEFUL_ROOM: MultiNodeRoom = MultiNodeRoom {
     name: "forum",
     log: Log::Replicated,
@@ -97,7 +100,7 @@ pub(super) const STATEFUL_ROOM: MultiNodeRoom = MultiNodeRoom {
 
 const WITHIN: Duration = Duration::from_secs(90);
 
-// The behaviours of the clients in these rooms.
+// Client behaviors. `STOCK_CLIENT` models an ordinary IRC client, which cannot resume its session.
 const WRITER: ClientBehavior = ClientBehavior { send_interval: Some(SEND_INTERVAL), resumes: true };
 const READER: ClientBehavior = ClientBehavior { send_interval: None, resumes: true };
 const STOCK: ClientBehavior = ClientBehavior { send_interval: Some(SEND_INTERVAL), resumes: false };
@@ -119,7 +122,8 @@ async fn scale(world: &World, nodes: u64) -> Result<()> {
     world.cluster.kubectl(&["scale", &room, "--namespace", namespace, &replicas]).await.map(drop)
 }
 
-/// Starts clients of all kinds: connected directly to pods or through the Service, resuming or not.
+/// Starts a mix of readers and writers, with and without session resumption. Most connect directly to pods,
+/// and two use the Service.
 async fn start_clients(world: &World, room: Room<'_>) -> Result<ClientGroup> {
     let pods = pods_behind(&world.cluster, room.namespace, room.name);
     let service = Endpoints::fixed(room.irc_addresses(&[]).await?);

@@ -1,4 +1,4 @@
-//! Scaling of multi-node rooms, by hand and by an autoscaler.
+//! Scenarios that scale multi-node rooms manually and with autoscalers.
 
 use anyhow::{Result, ensure};
 use clients::group::ClientGroup;
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::service::pods_behind;
 
-/// Jain's index from which on the clients count as evenly spread.
+/// Minimum value of Jain's fairness index at which clients count as evenly distributed across chat nodes.
 const EVEN: f64 = 0.95;
 
 pub(in crate::scenarios) async fn scaled_up_and_down(world: &mut World) -> Result<String> {
@@ -34,7 +34,7 @@ pub(in crate::scenarios) async fn scaled_up_and_down(world: &mut World) -> Resul
     Ok(format!("up: {up}; down: {down}"))
 }
 
-/// Reconnects the clients until every pod has at least one.
+/// Reconnects the clients repeatedly until every pod has at least one client.
 pub(super) async fn spread_clients(world: &mut World) -> Result<()> {
     let nodes = multi_node_room(world).pods().await?.len();
     let group = group(world)?;
@@ -73,7 +73,7 @@ pub(in crate::scenarios) async fn autoscaler_scales(world: &mut World) -> Result
     Ok(format!("one more node after {:.0} s; {found}", duration.as_secs_f64()))
 }
 
-/// The built-in autoscaler follows the number of clients up and down.
+/// Checks that the built-in autoscaler adds and removes chat nodes as the number of clients changes.
 pub(in crate::scenarios) async fn built_in_autoscaler_follows_the_load(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
     let MultiNodeRoom { name, nodes, least, .. } = world.multi_node_room;
@@ -118,7 +118,7 @@ async fn set_autoscaling(world: &World, autoscaling: &str) -> Result<()> {
     world.cluster.kubectl(&arguments).await.map(drop)
 }
 
-/// Waits until `spec.replicas` is as desired.
+/// Waits until the room's `spec.replicas` satisfies `is_desired`.
 async fn wait_replicas(world: &World, is_desired: impl Fn(u64) -> bool) -> Result<()> {
     world
         .cluster
@@ -130,7 +130,8 @@ async fn wait_replicas(world: &World, is_desired: impl Fn(u64) -> bool) -> Resul
         .await
 }
 
-/// Aims an autoscaler at the Deployment instead of the room.
+/// Checks that the room reports a conflict when a HorizontalPodAutoscaler targets its Deployment instead of
+/// the ChatRoom.
 async fn wrong_target_is_reported(world: &World) -> Result<()> {
     let namespace = world.namespace;
     let deployment = format!("deployment/{}", world.multi_node_room.name);
@@ -144,8 +145,8 @@ async fn wrong_target_is_reported(world: &World) -> Result<()> {
     reported
 }
 
-/// Scales a room up that has many clients on few nodes. Reports how long it took until they were
-/// evenly spread.
+/// Scales up a room with many clients, and reports how long it takes to distribute them evenly across the
+/// chat nodes.
 pub(in crate::scenarios) async fn new_nodes_take_over_clients(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
     let MultiNodeRoom { name, nodes, least, .. } = world.multi_node_room;
@@ -164,7 +165,10 @@ pub(in crate::scenarios) async fn new_nodes_take_over_clients(world: &mut World)
         if evenness >= EVEN {
             break;
         }
-        ensure!(ready.elapsed() < WITHIN, "the evenness of the clients is only {evenness:.2}");
+        ensure!(
+            ready.elapsed() < WITHIN,
+            "the clients are unevenly distributed: Jain's fairness index is only {evenness:.2}"
+        );
         sleep(Duration::from_millis(100)).await;
     }
     let even = ready.elapsed();
@@ -173,7 +177,9 @@ pub(in crate::scenarios) async fn new_nodes_take_over_clients(world: &mut World)
     Ok(format!("evenly spread {:.1} s after the last node was ready; {found}", even.as_secs_f64()))
 }
 
-/// Jain's index of the clients per node: 1 if all have equally many, 1/n if one has them all.
+/// Returns Jain's fairness index of the number of clients per chat node.
+///
+/// The index is 1 for an even distribution, and `1 / nodes` if one node has all clients.
 fn evenness(group: &ClientGroup, nodes: u64) -> f64 {
     let mut clients = std::collections::BTreeMap::<String, f64>::new();
     for pod in group.pods_by_client().into_values() {

@@ -1,5 +1,5 @@
-//! Scenarios of the stateful room: those of every multi-node room, and its guarantees, membership
-//! and feature level.
+//! Scenarios for the stateful room. They reuse the generic multi-node scenarios, and also check the room's
+//! reported guarantees, Raft membership and feature level.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ use crate::{
     scenarios::change::delete_leaves_nothing,
 };
 
-/// Time limit for the removal of four nodes, one after the other.
+/// Timeout for scaling down from seven chat nodes to three, one node at a time.
 const FAR_WITHIN: Duration = Duration::from_secs(240);
 
-/// Makes the stateful room the current one; clients of another room are stopped.
+/// Selects the stateful room for the following operations, and stops any clients of another room.
 pub(super) fn use_stateful_room(world: &mut World) {
     if world.multi_node_room.name != STATEFUL_ROOM.name {
         world.multi_node_room = STATEFUL_ROOM;
@@ -44,9 +44,10 @@ pub(in crate::scenarios) async fn stateful_room_becomes_ready(world: &mut World)
     Ok(found)
 }
 
-/// Waits until the status reports that the room tolerates this many node failures.
-pub(super) async fn wait_for_guarantees(world: &World, tolerates: u64) -> Result<()> {
-    let what = format!("the room reports that it tolerates {tolerates} node failures");
+/// Waits until the room's status reports the expected durability and a tolerance of `tolerated_failures` node
+/// failures.
+pub(super) async fn wait_for_guarantees(world: &World, tolerated_failures: u64) -> Result<()> {
+    let what = format!("the room reports that it tolerates {tolerated_failures} node failures");
     world
         .cluster
         .until(&what, WITHIN, || async {
@@ -55,8 +56,8 @@ pub(super) async fn wait_for_guarantees(world: &World, tolerates: u64) -> Result
             let now = guarantees["tolerates"]["now"].as_u64();
             let durability =
                 if guarantees["tolerates"]["declared"] == 0 { "LocalFsync" } else { "QuorumFsync" };
-            let kept = guarantees["durability"] == durability && now == Some(tolerates);
-            Ok(if kept { Ok(()) } else { Err(guarantees.to_string()) })
+            let is_met = guarantees["durability"] == durability && now == Some(tolerated_failures);
+            Ok(if is_met { Ok(()) } else { Err(guarantees.to_string()) })
         })
         .await
 }
@@ -77,7 +78,8 @@ pub(in crate::scenarios) async fn stateful_room_scales(world: &mut World) -> Res
     let nodes = room["status"]["nodes"].as_array().context("no nodes in the status")?;
     ensure!(nodes.len() as u64 == STATEFUL_ROOM.nodes, "the status lists {} nodes", nodes.len());
 
-    // Scaling below the minimum for `tolerate` is accepted, but ScalingLimited reports what is run.
+    // Scaling below the minimum that `tolerate` requires is accepted, but `ScalingLimited` reports the actual
+    // number of nodes.
     let few = STATEFUL_ROOM.nodes - 1;
     super::scale(world, few).await?;
     multi_node_room(world).wait_condition("ScalingLimited", "True", &["3"], WITHIN).await?;
@@ -89,11 +91,12 @@ pub(in crate::scenarios) async fn stateful_room_scales(world: &mut World) -> Res
     Ok(found)
 }
 
-/// The feature level that the room starts with: that of an early version.
+/// Feature level (log format version) with which the room is created. It matches an early release.
 const EARLY_LEVEL: u16 = 1;
 
-/// Membership values that every node which joins and leaves again must report, in this order.
-/// Values that last only for moments are not always reported.
+/// Membership states that a chat node must report, in this order, when it joins and then leaves.
+///
+/// Short-lived states are omitted, because the status does not always show them.
 const MEMBERSHIP_STEPS: [&str; 2] = ["Member", "Leaving"];
 
 pub(in crate::scenarios) async fn stateful_room_scales_far(world: &mut World) -> Result<String> {
@@ -153,27 +156,29 @@ pub(in crate::scenarios) async fn stateful_room_changes_its_tolerance(world: &mu
         let change = format!("--patch={change}");
         world.cluster.kubectl(&[&patch[..], &[&change]].concat()).await?;
         wait_for_guarantees(world, failures).await?;
-        // All pods are replaced for the new configuration. The next test must not take another one.
+        // The new configuration replaces all pods. Wait for that rollout, so that the next scenario does not
+        // take down a second pod.
         multi_node_room(world).wait_reconciled(WITHIN).await?;
         multi_node_room(world).wait_nodes(STATEFUL_ROOM.nodes, WITHIN).await?;
     }
     disruption.end(world, "nodeFailures 1 → 0 → 1").await
 }
 
-/// Waits until the status reports this feature level. Also checks whether the room accepts a
-/// channel mode that early versions do not know.
+/// Waits until the room reports the feature level (log format version) `level`.
+///
+/// The room must also accept the newer channel mode `+C` if and only if `accepts_new_mode` is true.
 async fn wait_for_level(world: &World, level: u16, accepts_new_mode: bool) -> Result<()> {
     let node = multi_node_room(world).irc_addresses(&[]).await?[0];
     world
         .cluster
         .until(&format!("the room is at feature level {level}"), WITHIN, || async {
             let reported_level = multi_node_room(world).get().await?["status"]["featureLevel"].as_u64();
-            let takes = accepts_mode(node, &format!("modest{level}"), 'C').await?;
-            let is_so = reported_level == Some(level.into()) && takes == accepts_new_mode;
-            Ok(if is_so {
+            let is_accepted = accepts_mode(node, &format!("modest{level}"), 'C').await?;
+            let is_expected = reported_level == Some(level.into()) && is_accepted == accepts_new_mode;
+            Ok(if is_expected {
                 Ok(())
             } else {
-                Err(format!("it reports {reported_level:?}; accepts mode +C: {takes}"))
+                Err(format!("it reports {reported_level:?}; accepts mode +C: {is_accepted}"))
             })
         })
         .await
@@ -186,7 +191,7 @@ pub(in crate::scenarios) async fn stateful_room_survives_a_bad_image(world: &mut
     Ok(format!("{undone}; with another pod deleted during the rollout: {kept}"))
 }
 
-/// A pod that is deleted while a bad image is rolled out must come back with the previous image.
+/// Checks that a pod deleted during the rollout of a bad image is recreated with the previous image.
 async fn bad_image_stays_at_one_pod(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
     let disruption = Disruption::begin(world).await?;
@@ -194,26 +199,26 @@ async fn bad_image_stays_at_one_pod(world: &mut World) -> Result<String> {
     let bad = RoomSpec { image: "localhost/chat/chat-node:none-such".into(), ..good.clone() };
     world.cluster.apply(&bad.manifest()).await?;
     let cluster = world.cluster.clone();
-    let with_bad = || async {
+    let count_bad_and_ready = || async {
         let pods = multi_node_room(world).pods().await?;
         let is_bad = |pod: &&serde_json::Value| pod["spec"]["containers"][0]["image"] == *bad.image;
         let ready =
             pods.iter().filter(|pod| condition(pod, "Ready").is_some_and(|ready| ready.status == "True"));
         anyhow::Ok((pods.iter().filter(is_bad).count(), ready.count() as u64))
     };
-    let one = async |what: &str| {
+    let wait_for_one_bad_pod = async |what: &str| {
         cluster
             .until(what, WITHIN, || async {
-                let (bad, ready) = with_bad().await?;
-                let is_so = bad == 1 && ready == STATEFUL_ROOM.nodes - 1;
-                Ok(if is_so { Ok(()) } else { Err(format!("{bad} pods have it, {ready} are ready")) })
+                let (bad, ready) = count_bad_and_ready().await?;
+                let is_expected = bad == 1 && ready == STATEFUL_ROOM.nodes - 1;
+                Ok(if is_expected { Ok(()) } else { Err(format!("{bad} pods have it, {ready} are ready")) })
             })
             .await
     };
-    one("only one pod has the bad image").await?;
+    wait_for_one_bad_pod("only one pod has the bad image").await?;
     let first = format!("{}-0", STATEFUL_ROOM.name);
     cluster.kubectl(&["delete", "pod", &first, "--namespace", namespace, "--timeout=60s"]).await?;
-    one("the deleted pod is back with the previous image").await?;
+    wait_for_one_bad_pod("the deleted pod is back with the previous image").await?;
     cluster.apply(&good.manifest()).await?;
     multi_node_room(world).wait_nodes(STATEFUL_ROOM.nodes, WITHIN).await?;
     wait_for_guarantees(world, 1).await?;

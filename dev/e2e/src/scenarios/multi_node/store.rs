@@ -1,4 +1,4 @@
-//! The managed store: it is killed, and it must not be reachable from other pods.
+//! Scenarios for the operator-managed store: recovery after it is killed, and isolation from other pods.
 
 use anyhow::{Context, Result, ensure};
 
@@ -37,15 +37,16 @@ async fn store_pod(world: &World) -> Result<serde_json::Value> {
     pods.into_iter().next().context("the store has no pod")
 }
 
-/// Waits until the store's pod was replaced or restarted since `was`, and is ready.
-async fn wait_restarted(world: &World, was: &serde_json::Value) -> Result<()> {
+/// Waits until the store's pod is ready again after being replaced or restarted. `old_pod` is the pod before
+/// the restart.
+async fn wait_restarted(world: &World, old_pod: &serde_json::Value) -> Result<()> {
     let pod_incarnation = |pod: &serde_json::Value| (pod["metadata"]["uid"].to_string(), restarts(pod));
     world
         .cluster
         .until("the store has restarted and is ready", WITHIN, || async {
             let pod = store_pod(world).await?;
             let ready = pod["status"]["containerStatuses"][0]["ready"] == true;
-            Ok(if ready && pod_incarnation(&pod) != pod_incarnation(was) {
+            Ok(if ready && pod_incarnation(&pod) != pod_incarnation(old_pod) {
                 Ok(())
             } else {
                 Err(format!("ready: {ready}"))

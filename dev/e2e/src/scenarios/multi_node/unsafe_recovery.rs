@@ -1,5 +1,5 @@
-//! Unsafe recovery: the stateful room loses most of its disks, and continues with the remaining
-//! data once the user asks for it.
+//! Tests unsafe recovery: the stateful room loses a majority of its disks, and continues from the remaining
+//! data when the user requests it.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use super::{STATEFUL_ROOM, WITHIN, World, disruption::Disruption, group, multi_node_room, stateful_room};
 use crate::room::condition;
 
-/// Time limit until the new nodes have joined and the room is fully replicated.
+/// Timeout for the replacement nodes to join and for the room to become fully replicated.
 const WHOLE_WITHIN: Duration = Duration::from_secs(180);
 
 pub(in crate::scenarios) async fn stateful_room_recovers_from_quorum_loss(

@@ -36,7 +36,7 @@ pub(in crate::scenarios) async fn stateful_room_grows_its_volumes(world: &mut Wo
             Ok(if small == 0 && replaced {
                 Ok(())
             } else {
-                Err(format!("{small} claims request less; StatefulSet replaced: {replaced}"))
+                Err(format!("{small} PVCs request less; StatefulSet replaced: {replaced}"))
             })
         })
         .await?;
@@ -50,7 +50,7 @@ fn size_of(spec: &serde_json::Value) -> &str {
     spec["resources"]["requests"]["storage"].as_str().unwrap_or_default()
 }
 
-/// The PersistentVolumeClaims of the room's nodes.
+/// Returns the PersistentVolumeClaims of the room's chat nodes.
 async fn claims(world: &World) -> Result<Vec<serde_json::Value>> {
     let namespace = world.namespace;
     let selector = format!("chatroom.dev/room={}", STATEFUL_ROOM.name);

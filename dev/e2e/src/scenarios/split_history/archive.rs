@@ -1,4 +1,4 @@
-//! A long history in one channel of each shard: writes it, and reads it back.
+//! Writes a large message history to one channel per shard, and reads it back.
 
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
@@ -9,10 +9,11 @@ use futures::future::try_join_all;
 use tokio::time::timeout;
 
 pub(super) const SHARDS: u16 = 16;
-/// Each message has a tag of random letters, of which three quarters remain after compression.
+/// Size of the random filler tag attached to each message. It compresses to about three quarters of this
+/// size.
 const TAG_BYTES: usize = 4_000;
 const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-/// Messages that a writer sends before it waits for their echoes.
+/// Number of messages that a writer sends before waiting for their echoes.
 const WINDOW: usize = 16;
 const WITHIN: Duration = Duration::from_secs(90);
 const RESEND_AFTER: Duration = Duration::from_secs(10);
@@ -25,16 +26,16 @@ pub(super) fn channels() -> impl Iterator<Item = String> {
 }
 
 pub(super) struct Archive {
-    /// Of each channel. Their texts are their numbers.
+    /// Number of messages in each channel. The text of each message is its sequence number.
     pub(super) messages: usize,
     readings: usize,
 }
 
 impl Archive {
-    /// Writes messages that take at least so many bytes on a disk.
-    pub(super) async fn write(addresses: &[SocketAddr], bytes: u64) -> Result<Self> {
-        let messages =
-            (usize::try_from(bytes)? / usize::from(SHARDS) / (TAG_BYTES / 4 * 3)).next_multiple_of(WINDOW);
+    /// Writes enough messages to occupy at least `min_bytes` on disk.
+    pub(super) async fn write(addresses: &[SocketAddr], min_bytes: u64) -> Result<Self> {
+        let messages = (usize::try_from(min_bytes)? / usize::from(SHARDS) / (TAG_BYTES / 4 * 3))
+            .next_multiple_of(WINDOW);
         let write = async |(n, channel): (usize, String)| {
             let mut connection = Connection::registered(
                 addresses[n % addresses.len()],
@@ -45,7 +46,7 @@ impl Archive {
             .await?;
             connection.join(&channel, WITHIN).await?;
             let mut random = Random::new(n as u64);
-            // Longer than a compressed block, within which alone a repetition would save space.
+            // Together, the tags are longer than a compression block, so reusing them saves no space.
             let mut tag = |_| (0..TAG_BYTES).map(|_| char::from(LETTERS[random.below(64)])).collect();
             let tags: Vec<String> = (0..WINDOW).map(&mut tag).collect();
             for first in (0..messages).step_by(WINDOW) {
@@ -60,7 +61,7 @@ impl Archive {
         Ok(Self { messages, readings: 0 })
     }
 
-    /// Pages back to the first message of every channel, on whichever nodes the Service chooses.
+    /// Reads the full history of every channel through the Service, and checks that no message is missing.
     pub(super) async fn read(&mut self, addresses: &[SocketAddr]) -> Result<()> {
         self.readings += 1;
         let Self { messages, readings } = *self;
@@ -69,7 +70,7 @@ impl Archive {
                 history::whole(addresses[n % addresses.len()], &channel, &format!("pager{readings}-{n}"))
                     .await?;
             let mut numbers: Vec<_> = found.iter().map(|message| message.text.parse().ok()).collect();
-            // A message that was refused and sent again is later in its window.
+            // A message that was rejected and resent appears later within its send window.
             numbers.chunks_mut(WINDOW).for_each(<[_]>::sort_unstable);
             let is_whole = numbers.into_iter().eq((0..messages).map(Some));
             ensure!(is_whole, "{channel} has {} messages instead of its {messages} in order", found.len());
@@ -79,7 +80,8 @@ impl Archive {
     }
 }
 
-/// Sends messages until each is acknowledged: the load may be too much for the host at times.
+/// Sends one message per entry in `tags`, and resends them until all are acknowledged. Retries are needed
+/// when the host is overloaded.
 async fn store(connection: &mut Connection, channel: &str, mut tags: BTreeMap<usize, &String>) -> Result<()> {
     loop {
         for (number, tag) in &tags {
@@ -88,8 +90,8 @@ async fn store(connection: &mut Connection, channel: &str, mut tags: BTreeMap<us
                 .send(&format!("@chatroom.dev/id={id};+filler={tag} PRIVMSG {channel} :{number}"))
                 .await?;
         }
-        while let Ok(answer) = connection.reply(&["PRIVMSG", "NOTE"], RESEND_AFTER).await {
-            let id = answer.tags.get("chatroom.dev/id").map_or(answer.param(2), String::as_str);
+        while let Ok(reply) = connection.reply(&["PRIVMSG", "NOTE"], RESEND_AFTER).await {
+            let id = reply.tags.get("chatroom.dev/id").map_or(reply.param(2), String::as_str);
             tags.remove(&(id.parse::<usize>()? - 1));
             if tags.is_empty() {
                 return Ok(());

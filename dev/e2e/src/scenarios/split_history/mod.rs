@@ -1,4 +1,5 @@
-//! A room whose history is larger than its volumes.
+//! Tests a room whose message history is larger than one volume, and is therefore split across its chat
+//! nodes.
 
 mod archive;
 mod volumes;
@@ -21,7 +22,8 @@ use super::{
 use crate::room::Room;
 
 const WITHIN: Duration = Duration::from_mins(8);
-/// The machine that is added last has neither the operator nor the name server.
+/// Index of the Kubernetes node that the scenario powers off. This node is added last, so it runs neither the
+/// operator nor the cluster DNS.
 const LOST: usize = MACHINES - 1;
 const VOTERS: usize = 3;
 
@@ -33,12 +35,13 @@ pub(super) async fn room_holds_more_than_a_volume(world: &mut World) -> Result<S
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "2Gi"}}},
     });
     cluster.apply(&claim.to_string()).await?;
-    let (room, place) = (world.room(namespace, "library"), json!({"volume": {"claimName": "vault"}}));
-    create(world, room, json!({"backup": {"to": place, "schedule": "@yearly"}})).await?;
+    let (room, location) = (world.room(namespace, "library"), json!({"volume": {"claimName": "vault"}}));
+    create(world, room, json!({"backup": {"to": location, "schedule": "@yearly"}})).await?;
     room.wait_nodes(7, WITHIN).await?;
     room.wait_rolled_out().await?;
     let addresses = room.irc_addresses(&[LOST]).await?;
-    // Each snapshot has the events for resumes, which would triple the work of writing.
+    // Shorten the resume window during the bulk write. Snapshots include the events in that window, which
+    // would triple the write load.
     room.patch(json!({"node": {"resumeWindow": "1s"}})).await?;
     let mut archive = Archive::write(&addresses, volumes::MIB * MIB * 3 / 2).await?;
     room.patch(json!({"node": {"resumeWindow": "5m"}})).await?;
@@ -57,7 +60,7 @@ pub(super) async fn room_holds_more_than_a_volume(world: &mut World) -> Result<S
     let on_lost = format!("--field-selector=spec.nodeName=node{LOST}");
     room.kubectl(&["wait", "pod", &on_lost, "--for=condition=Ready=false", "--timeout=100s"]).await?;
     room.wait_value("/status/guarantees/tolerates/now", 0.into(), WITHIN).await?;
-    let talked = group.check(WITHIN).await?;
+    let client_summary = group.check(WITHIN).await?;
     start_backup(room, "whole").await?;
     room.wait_condition("BackedUp", "True", &[".tar.gz"], WITHIN).await?;
     archive.read(&addresses).await?;
@@ -68,7 +71,7 @@ pub(super) async fn room_holds_more_than_a_volume(world: &mut World) -> Result<S
     group.quit(WITHIN).await?;
     delete(world, room).await?;
 
-    create(world, room, json!({"restore": {"from": place}})).await?;
+    create(world, room, json!({"restore": {"from": location}})).await?;
     room.wait_condition("Restored", "True", &[], WITHIN).await?;
     let restored = parts(room, 7).await?;
     begins_with(room, &before, &[]).await?;
@@ -77,11 +80,11 @@ pub(super) async fn room_holds_more_than_a_volume(world: &mut World) -> Result<S
     room.kubectl(&["delete", "pvc/vault"]).await?;
     let count = archive.messages * usize::from(SHARDS);
     Ok(format!(
-        "{count} messages; MiB on each node: {on_seven:?}, {on_nine:?}, restored {restored:?}; {talked}"
+        "{count} messages; MiB on each node: {on_seven:?}, {on_nine:?}, restored {restored:?}; {client_summary}"
     ))
 }
 
-/// Creates a room of seven nodes on new volumes.
+/// Creates a room with seven chat nodes on newly created volumes.
 async fn create(world: &World, room: Room<'_>, mut spec: Value) -> Result<()> {
     volumes::create(world).await?;
     let storage =
@@ -106,7 +109,10 @@ async fn delete(world: &World, room: Room<'_>) -> Result<()> {
     volumes::delete(world).await
 }
 
-/// Waits until each shard is on three nodes, each node has some, and none more than half. Returns their MiB.
+/// Waits until the shards are evenly distributed, and returns the size of each chat node's history in MiB.
+///
+/// Each shard must be on three nodes. Each node must hold at least three shards and at most half of all
+/// shards.
 async fn parts(room: Room<'_>, nodes: u64) -> Result<Vec<u64>> {
     room.wait_nodes(nodes, WITHIN).await?;
     let rows = async || {
@@ -129,5 +135,5 @@ async fn parts(room: Room<'_>, nodes: u64) -> Result<Vec<u64>> {
         .iter()
         .map(mib)
         .collect::<Option<_>>()
-        .context("the status lacks the size of a node's history")
+        .context("the status is missing the size of a node's history")
 }

@@ -1,4 +1,4 @@
-//! Volumes that really have their size: file systems in files on the machines.
+//! Volumes with an enforced size, implemented as loop-mounted ext4 images on the Kubernetes nodes.
 
 use anyhow::Result;
 use serde_json::json;
@@ -9,18 +9,21 @@ pub(super) const CLASS: &str = "sized";
 pub(super) const MIB: u64 = 960;
 pub(super) const MACHINES: usize = 4;
 const PER_MACHINE: usize = 3;
-/// On the disk of the machine: the rest of its `/var/lib` does not survive a power failure.
+/// Directory that holds the volumes on each Kubernetes node. Unlike the rest of `/var/lib`, it survives a
+/// simulated power failure.
 const FOLDER: &str = "/var/lib/volumes/sized";
 
-/// Runs a command for each volume of a machine, with the mount point in `$v`.
-async fn for_each(world: &World, machine: usize, command: &str) -> Result<()> {
+/// Runs a shell command once for each volume on a Kubernetes node, with the volume's mount point in `$v`.
+async fn for_each(world: &World, node: usize, command: &str) -> Result<()> {
     let script = format!("set -e; for n in $(seq {PER_MACHINE}); do v={FOLDER}/$n; {command}; done");
-    run_on_kubernetes_node(world, machine, &script).await.map(drop)
+    run_on_kubernetes_node(world, node, &script).await.map(drop)
 }
 
-/// Until then the path of a volume does not exist, so no pod starts without its data.
-pub(super) async fn mount(world: &World, machine: usize) -> Result<()> {
-    for_each(world, machine, "mount -o loop $v.ext4 $v; mkdir -p -m 777 $v/data").await
+/// Mounts the volumes on a Kubernetes node.
+///
+/// A volume's path exists only while it is mounted, so no pod can start without its data.
+pub(super) async fn mount(world: &World, node: usize) -> Result<()> {
+    for_each(world, node, "mount -o loop $v.ext4 $v; mkdir -p -m 777 $v/data").await
 }
 
 pub(super) async fn create(world: &World) -> Result<()> {
@@ -29,15 +32,15 @@ pub(super) async fn create(world: &World) -> Result<()> {
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": CLASS, "labels": labels},
         "provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer",
     })];
-    for machine in 0..MACHINES {
-        for_each(world, machine, &format!("mkdir -p $v; mkfs.ext4 -q -m 0 $v.ext4 {MIB}M")).await?;
-        mount(world, machine).await?;
+    for node in 0..MACHINES {
+        for_each(world, node, &format!("mkdir -p $v; mkfs.ext4 -q -m 0 $v.ext4 {MIB}M")).await?;
+        mount(world, node).await?;
         let here =
-            json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [format!("node{machine}")]});
+            json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [format!("node{node}")]});
         items.extend((1..=PER_MACHINE).map(|n| {
             json!({
                 "apiVersion": "v1", "kind": "PersistentVolume",
-                "metadata": {"name": format!("{CLASS}-{machine}-{n}"), "labels": labels},
+                "metadata": {"name": format!("{CLASS}-{node}-{n}"), "labels": labels},
                 "spec": {
                     "capacity": {"storage": format!("{MIB}Mi")}, "accessModes": ["ReadWriteOnce"],
                     "storageClassName": CLASS, "local": {"path": format!("{FOLDER}/{n}/data")},
@@ -55,8 +58,8 @@ pub(super) async fn create(world: &World) -> Result<()> {
 
 pub(super) async fn delete(world: &World) -> Result<()> {
     world.cluster.kubectl(&["delete", "pv,storageclass", "--selector", &format!("class={CLASS}")]).await?;
-    for machine in 0..MACHINES {
-        for_each(world, machine, "umount $v; rm $v.ext4").await?;
+    for node in 0..MACHINES {
+        for_each(world, node, "umount $v; rm $v.ext4").await?;
     }
     Ok(())
 }

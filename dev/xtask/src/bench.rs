@@ -1,5 +1,5 @@
-//! `bench`: builds the load generator and the programs that it measures, for release, and runs a
-//! benchmark. The program `bench` declares the arguments.
+//! The `bench` command. Builds the load generator and the release binaries, and runs a benchmark. The
+//! arguments are defined by the `bench` binary.
 
 use anyhow::Result;
 use clap::Args;
@@ -9,11 +9,11 @@ use crate::{
     step::{Step, heading},
 };
 
-/// Arguments that go to the program `bench` as they are.
+/// Arguments that are passed unchanged to the `bench` binary.
 #[derive(Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Arguments {
-    /// `--help` lists them.
+    /// Arguments for the `bench` binary. Use `--help` to list them.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGUMENTS")]
     pub(crate) words: Vec<String>,
 }
@@ -23,10 +23,11 @@ impl Arguments {
         self.words.iter().any(|word| matches!(word.as_str(), "--help" | "-h" | "help"))
     }
 
-    /// Name of the file for the results, so that runs with other arguments keep theirs.
+    /// Returns the name of the results file. The name is derived from the arguments, so that different
+    /// benchmarks do not overwrite each other's results.
     fn file_name(&self) -> String {
-        let parts = self.words.iter().flat_map(|word| word.split(|letter: char| !letter.is_alphanumeric()));
-        parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-") + ".md"
+        let pieces = self.words.iter().flat_map(|word| word.split(|letter: char| !letter.is_alphanumeric()));
+        pieces.filter(|piece| !piece.is_empty()).collect::<Vec<_>>().join("-") + ".md"
     }
 }
 
@@ -38,16 +39,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         return help(&arguments.words);
     }
     requirements::ensure(false)?;
-    // `bench` finds `chat-node` beside itself.
+    // `bench` looks for `chat-node` in its own directory.
     build::Programs::release()?;
     let bench = Step::new(build::bench()?).args(&arguments.words);
     heading("the benchmark");
     bench.run_into(&arguments.file_name())
 }
 
-/// Prints a help text of `bench`, without the long wait for optimised programs.
-pub(crate) fn help(words: &[impl AsRef<std::ffi::OsStr>]) -> Result<()> {
-    heading("the program `bench`, which has the help text");
+/// Prints the help of the `bench` binary. Uses a debug build to avoid the slow release build.
+pub(crate) fn help(args: &[impl AsRef<std::ffi::OsStr>]) -> Result<()> {
+    heading("building `bench` to print its help");
     build::debug(&["bench"])?;
-    Step::new(build::program("bench")).args(words).run()
+    Step::new(build::program("bench")).args(args).run()
 }

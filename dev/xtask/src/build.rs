@@ -1,4 +1,4 @@
-//! Builds the project's programs, and images of them.
+//! Builds the project's binaries and their container images.
 
 use std::{ffi::OsString, fs, path::PathBuf};
 
@@ -9,54 +9,56 @@ use crate::{
     step::{Step, heading, target_dir},
 };
 
-/// Target of the programs that run in the development cluster.
+/// Target triple of the binaries that run in the development cluster.
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 
-/// The commit of version 0.3.0, to which `--full bad-week` rolls a cluster back. It must be the newest release that has
-/// a lower feature level and an older CRD than this tree.
+/// Git commit of version 0.3.0, to which the `--full bad-week` tests roll a cluster back.
+///
+/// This must be the latest release that has both a lower log feature level and an older CRD than the current
+/// sources.
 const ROLLBACK_RELEASE: &str = "b13d451";
 
-/// Builds these binaries of the workspace with the `dev` profile.
-pub(crate) fn debug(programs: &[&str]) -> Result<()> {
-    // Builds with the features of the whole workspace. For fewer packages, Cargo would build
-    // libraries again with other features.
+/// Builds the given binaries with the `dev` profile.
+pub(crate) fn debug(names: &[&str]) -> Result<()> {
+    // `--workspace` unifies features across all packages. With fewer packages, Cargo would rebuild the
+    // dependencies with different features.
     let cargo = Step::cargo().args(["build", "--workspace"]);
-    cargo.args(programs.iter().flat_map(|program| ["--bin", program])).run()
+    cargo.args(names.iter().flat_map(|program| ["--bin", program])).run()
 }
 
-/// Builds all binaries and tests of the workspace. They use the same libraries as [`debug`].
+/// Builds all binaries and tests of the workspace. Reuses the dependencies compiled by [`debug_binaries`].
 pub(crate) fn debug_with_tests() -> Result<()> {
     Step::cargo().args(["build", "--workspace", "--bins", "--tests"]).run()
 }
 
-/// Path at which [`debug`] puts a program.
+/// Returns the path of the debug build of the binary `name`.
 pub(crate) fn program(name: &str) -> PathBuf {
     target_dir().join("debug").join(name)
 }
 
-/// Builds the `devcluster` program and returns its path.
+/// Builds the `devcluster` binary and returns its path.
 pub(crate) fn devcluster() -> Result<PathBuf> {
-    heading("the development cluster's command");
+    heading("building `devcluster`");
     debug(&["devcluster"])?;
     Ok(program("devcluster"))
 }
 
-/// Packages whose programs are in the images.
+/// Cargo packages whose binaries are shipped in the container images.
 pub(crate) const SHIPPED: [&str; 3] = ["operator", "chat-node", "chatctl"];
 
-/// Paths of the programs `operator` and `chat-node`. `chatctl` is beside them.
+/// Paths of the `operator` and `chat-node` binaries. `chatctl` is in the same directory.
 pub(crate) struct Programs {
     pub(crate) operator: PathBuf,
     pub(crate) chat_node: PathBuf,
 }
 
 impl Programs {
-    /// The programs that [`debug`] builds.
+    /// Returns the paths of the debug binaries, without building them.
     pub(crate) fn debug() -> Self {
         Self { operator: program("operator"), chat_node: program("chat-node") }
     }
 
-    /// Builds the programs as they are shipped.
+    /// Builds the statically linked release binaries and returns their paths.
     pub(crate) fn release() -> Result<Self> {
         heading("operator and chat node, static, for release");
         static_release(&SHIPPED, Step::cargo().args(["build", "--target", TARGET]))?;
@@ -65,7 +67,7 @@ impl Programs {
     }
 }
 
-/// Builds the operator of the last release from the Git history. Returns the folder of its sources.
+/// Builds the operator at the commit [`ROLLBACK_RELEASE`]. Returns the directory with that commit's sources.
 pub(crate) fn last_release() -> Result<PathBuf> {
     let sources = target_dir().join("last-release");
     let archive = sources.with_extension("tar");
@@ -86,15 +88,16 @@ pub(crate) fn last_release() -> Result<PathBuf> {
     Ok(sources)
 }
 
-/// Builds the load generator in the same way as the programs that it measures.
+/// Builds the load generator as a statically linked release binary and returns its path.
 pub(crate) fn bench() -> Result<PathBuf> {
     heading("the load generator");
     static_release(&["bench"], Step::cargo().args(["build", "--target", TARGET]))?;
     Ok(target_dir().join(TARGET).join("release/bench"))
 }
 
-/// Completes a `cargo build` with the settings of shipped programs. They are static, so that an image
-/// is one program and runs anywhere.
+/// Runs the `cargo build` command `build` for `packages`, in release mode and with static linking.
+///
+/// Static linking lets the binaries run in an otherwise empty image.
 pub(crate) fn static_release(packages: &[&str], build: Step) -> Result<()> {
     build
         .args(["--release"])
@@ -103,40 +106,40 @@ pub(crate) fn static_release(packages: &[&str], build: Step) -> Result<()> {
         .run()
 }
 
-/// Names of the images in a cluster.
+/// References of the container images to deploy to a cluster.
 pub(crate) struct Images {
     pub(crate) operator: String,
     pub(crate) chat_node: String,
-    /// `None` lets the operator choose the image.
+    /// Image of the Valkey or Redis server. If `None`, the operator uses its default image.
     pub(crate) store: Option<String>,
-    /// Secret with the login of their registry.
+    /// Name of the image pull Secret, if the registry requires one.
     pub(crate) pull_secret: Option<String>,
 }
 
-/// Builds the images and loads them into the development cluster. Its stores run the server that is
-/// installed on this host.
-pub(crate) fn images(devcluster: &PathBuf, programs: &Programs) -> Result<Images> {
+/// Builds the images and loads them into the development cluster. The store image contains the Valkey or
+/// Redis server that is installed on this host.
+pub(crate) fn images(devcluster: &PathBuf, binaries: &Programs) -> Result<Images> {
     let server = requirements::store()?;
     heading("images");
-    let image = |name: &str, binary: &PathBuf, more: &[&str]| -> Result<String> {
+    let image = |name: &str, binary: &PathBuf, extra_args: &[&str]| -> Result<String> {
         let args = ["image", "--with-libraries", "--name", name, "--binary"].map(OsString::from);
         let args = args.into_iter().chain([binary.as_os_str().to_owned()]);
-        let output = Step::new(devcluster).args(args).args(more).output()?;
+        let output = Step::new(devcluster).args(args).args(extra_args).output()?;
         let reference = output.lines().last().unwrap_or_default().trim().to_owned();
         eprintln!("    {reference}");
         Ok(reference)
     };
-    let chatctl = format!("{}=/chatctl", programs.operator.with_file_name("chatctl").display());
+    let chatctl = format!("{}=/chatctl", binaries.operator.with_file_name("chatctl").display());
     Ok(Images {
-        operator: image("operator", &programs.operator, &["--file", &chatctl])?,
-        chat_node: image("chat-node", &programs.chat_node, &[])?,
+        operator: image("operator", &binaries.operator, &["--file", &chatctl])?,
+        chat_node: image("chat-node", &binaries.chat_node, &[])?,
         store: Some(image("store", &server, &["--link", "bin/redis-server=/store"])?),
         pull_secret: None,
     })
 }
 
-/// KUBECONFIG and PATH as `devcluster env` sets them. The cluster's own kubectl and helm are first
-/// in PATH.
+/// Returns the `KUBECONFIG` and `PATH` variables that `devcluster env` sets. The cluster's own kubectl and
+/// helm come first in `PATH`.
 pub(crate) fn environment(devcluster: &PathBuf) -> Result<Vec<(String, String)>> {
     let script = r#"eval "$("$0" env)" && printf '%s\n%s\n' "$KUBECONFIG" "$PATH""#;
     let text = Step::new("sh").args(["-c", script]).args([devcluster]).output()?;

@@ -1,17 +1,17 @@
-//! `test`, `generate`, `site` and `numbers`.
+//! The `test`, `generate`, `site` and `numbers` commands.
 //!
-//! | module | job |
+//! | module | responsibility |
 //! |---|---|
-//! | [`tiers`] | the checks of each tier, and their order |
-//! | [`full`] | the parts of `--full` |
+//! | [`tiers`] | the checks of each test tier, and their order |
+//! | [`full`] | the slow test suites of `--full` |
 //! | [`changes`] | the checks and packages that `--changed` selects |
-//! | [`sources`] | checks that read sources and run nothing of the product |
-//! | [`site`] | the documentation site, and the check of its links |
+//! | [`sources`] | lints and other checks that need no product binary |
+//! | [`site`] | building the documentation site and checking its links |
 //! | [`rust_tests`] | the Rust tests of each tier |
 //! | [`products`] | checks that run the built binaries |
-//! | [`as_root`] | everything that needs root |
-//! | [`packages`] | system packages, and the tests that need each |
-//! | [`tools`] | programs that the tests run, and where they come from |
+//! | [`as_root`] | tests that need root |
+//! | [`packages`] | system packages, and the tests that need them |
+//! | [`tools`] | external tools that the tests run, and their installation |
 
 mod as_root;
 mod changes;
@@ -42,24 +42,26 @@ use changes::Changes;
 use tiers::{Check, Tier};
 pub(crate) use tools::Tools;
 
-/// The program that pushes images, a workspace of its own.
+/// Path of the manifest of the image push tool, which is a separate Cargo workspace.
 const PUSH: &str = "dev/xtask/push/Cargo.toml";
 
 #[derive(Args)]
 #[group(multiple = false)]
 pub(crate) struct Options {
-    /// Run only the lints and the fast tests that your changes affect. Compares the working tree with BASE, by default
-    /// with the upstream branch, or with HEAD if there is none.
+    /// Run only the lints and fast tests that your changes affect.
+    ///
+    /// Compares the working tree with BASE. The default is the upstream branch, or HEAD if there is no
+    /// upstream branch.
     #[arg(long, value_name = "BASE", num_args = 0..=1)]
     changed: Option<Option<String>>,
-    /// Run the remaining tests of real nodes, stores, browsers and clusters. CI runs this after `cargo xtask test`.
+    /// Run the slower tests that `cargo xtask test` omits. They use real chat nodes, stores, browsers and
+    /// clusters. CI runs both commands.
     #[arg(long)]
     extended: bool,
-    /// Run one check: formatting, javascript, python, dependencies, workflows, site, clippy, generated, doc-tests,
-    /// charts, rust, browser, experiment, store-faults or cluster. Names of tests may follow rust, browser and cluster.
-    #[arg(long, value_names = ["CHECK", "TEST"], num_args = 1..)]
+    #[arg(long, value_names = ["CHECK", "TEST"], num_args = 1.., help = only_option_help())]
     only: Option<Vec<String>>,
-    /// Run these parts of the slow tests, or all of them. Each part ends within an hour on two cores.
+    /// Run the given parts of the slow test suite, or all parts if none is given. Each part takes less than
+    /// an hour on two cores.
     #[arg(long, value_name = "PART", num_args = 0..)]
     full: Option<Vec<full::Part>>,
 }
@@ -70,8 +72,7 @@ impl Options {
             Ok(Tier::Changed(Changes::since(base.as_deref(), ".".as_ref())?))
         } else if let Some([name, tests @ ..]) = self.only.as_deref() {
             let check = Check::from_str(name, true).map_err(|_| {
-                let names: Vec<_> = Check::value_variants().iter().map(|check| check.name()).collect();
-                anyhow!("there is no check `{name}`. Choose one of: {}", names.join(", "))
+                anyhow!("there is no check `{name}`. Choose one of: {}", list_checks(|_| true))
             })?;
             ensure!(
                 tests.is_empty() || check.has_named_tests(),
@@ -86,6 +87,26 @@ impl Options {
     }
 }
 
+/// Returns the help text of `--only`.
+fn only_option_help() -> String {
+    format!(
+        "Run a single check: {}. These checks also accept test names: {}",
+        list_checks(|_| true),
+        list_checks(Check::has_named_tests)
+    )
+}
+
+/// Returns the comma-separated names of the checks that match `predicate`.
+fn list_checks(predicate: fn(Check) -> bool) -> String {
+    let checks = Check::value_variants().iter().filter(|check| predicate(**check));
+    checks.map(cli_name).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the name of an enum value on the command line.
+fn cli_name<T: ValueEnum>(value: &T) -> String {
+    value.to_possible_value().expect("no value is skipped").get_name().to_owned()
+}
+
 pub(crate) fn build_site() -> Result<()> {
     build::debug(&["devcluster"])?;
     let start_page = site::build(&Parts::default())?.context(
@@ -96,11 +117,11 @@ pub(crate) fn build_site() -> Result<()> {
 }
 
 pub(crate) fn test(options: &Options) -> Result<()> {
-    let parts = Parts::default();
+    let runner = Parts::default();
     let outcome = if let Some(chosen) = options.full.as_deref() {
         let chosen = if chosen.is_empty() { full::Part::value_variants() } else { chosen };
         ask_for_root(chosen.iter().any(full::Part::needs_root), true);
-        full::run(&parts, chosen)
+        full::run(&runner, chosen)
     } else {
         let tier = options.tier()?;
         if let Tier::Changed(changes) = &tier
@@ -108,35 +129,35 @@ pub(crate) fn test(options: &Options) -> Result<()> {
         {
             let count = changes.files.len();
             eprintln!(
-                "No check is affected (changed files: {count}). To include earlier commits, name a base: --changed main"
+                "No check is affected (changed files: {count}). To include earlier commits, specify a base: --changed main"
             );
             return Ok(());
         }
         ask_for_root(tier.checks().contains(&Check::Cluster), false);
-        tiers::run(&parts, &tier)
+        tiers::run(&runner, &tier)
     };
-    // Nobody reads the last lines of a green run in CI.
+    // Skipped tests fail the run in CI, where the summary of a successful run is rarely read.
     let must_be_complete = env::var_os("CI").is_some_and(|ci| ci == "true") && tools::has_conda();
-    parts.conclude(outcome.and_then(|()| {
+    runner.conclude(outcome.and_then(|()| {
         ensure!(
-            parts.is_complete() || !must_be_complete,
-            "tests were left out, which CI=true forbids: see above"
+            runner.is_complete() || !must_be_complete,
+            "some tests were skipped, which is an error with CI=true. See the list above"
         );
         Ok(())
     }))?;
     if options.changed.is_some() {
         eprintln!(
-            "--changed omits slow tests and those of real nodes, browsers and clusters. To run one of them: \
+            "--changed omits slow tests and tests with real chat nodes, browsers or clusters. To run one of them: \
              cargo xtask test --only rust|browser|cluster NAME"
         );
     }
     Ok(())
 }
 
-/// Asks for the password of sudo if it will be needed, before other output can hide the question.
+/// Prompts for the sudo password if root will be needed, before other output can hide the prompt.
 fn ask_for_root(needs_cluster: bool, is_full: bool) {
     if needs_cluster {
-        // Each part that is left out reports a refusal.
+        // If root is unavailable, each skipped step reports the reason.
         drop(root::obtain(FOR_A_CLUSTER));
     }
     packages::ask_for_root(is_full);

@@ -1,5 +1,5 @@
-//! `faults`: builds a room's nodes and the program that injects faults, and runs it in namespaces
-//! that end with it. The program `bench` declares the arguments.
+//! The `faults` command. Builds the chat node and the fault injector, and runs the injector in temporary
+//! Linux namespaces. The arguments are defined by the `bench` binary.
 
 use anyhow::Result;
 use host::root;
@@ -13,13 +13,14 @@ use crate::{
     step::{Step, heading},
 };
 
-/// Where the log of a stateless room can be.
+/// Names of the storage backends that a stateless room can use.
 pub(crate) const STORES: [&str; 3] = ["valkey", "postgres", "jetstream"];
 
-/// The purpose of root.
+/// Reason shown to the user when fault injection requests root.
 const FOR_FAULTS: &str = "to inject faults into networks, disks and processes, in namespaces of their own";
 
-/// Mounts and processes of its own, so that nothing is left on the host, whatever happens.
+/// `unshare` flags for new mount and PID namespaces, so that no mounts or processes are left on the host
+/// after a run.
 const NAMESPACE_FLAGS: [&str; 5] = ["--mount", "--pid", "--fork", "--mount-proc", "--kill-child"];
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
@@ -29,23 +30,23 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         return bench::help(&[command, "--help"]);
     }
     root::obtain(FOR_FAULTS)?;
-    requirements::install_missing(&requirements::FOR_FAULTS)?;
+    requirements::install_missing(&requirements::FOR_FAULT_INJECTION)?;
     if has_store {
-        // The servers of the stores are among the requirements of the tests.
+        // The test requirements include the store servers.
         requirements::ensure(false)?;
     }
     heading("chat node and fault injector");
-    // The nodes have all their assertions, as in the tests.
+    // Use a debug build, so that the chat nodes run with debug assertions.
     build::debug(&["chat-node", "bench"])?;
     let bench = if has_store {
-        heading("a room of real processes, with faults of its store");
+        heading("injecting store faults into a room");
         in_namespaces(&[])
     } else {
-        heading("a room of real processes, with faults of hosts, networks and disks");
-        // The nodes also get networks of their own.
+        heading("injecting host, network and disk faults into a room");
+        // Also create a network namespace for the chat nodes.
         in_namespaces(&["--net"])
     };
-    // Otherwise the fault injector would compile nats-server, as root.
+    // Compile nats-server first. Otherwise the fault injector would compile it as root.
     let needs_nats = arguments.words.iter().any(|word| word.ends_with("jetstream"));
     let tools = if needs_nats {
         build::devcluster().and_then(|_| Tools::default().with_nats_server(&Parts::default()))?
@@ -55,8 +56,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     tools.add_to(bench.args([command]).args(&arguments.words))?.elevated().run()
 }
 
-/// A round of the tests for one kind of store, with programs that are built already. The short one needs
-/// no root: its faults are signals and connections. The full one has all scenarios.
+/// Returns the command that runs the fault injection tests against `store`. The binaries must already be
+/// built.
+///
+/// If `full` is set, the command runs all scenarios and needs root. Otherwise it only kills the store and
+/// drops connections, which needs no root.
 pub(crate) fn round(store: &str, full: bool) -> Step {
     let command = ["store-faults", "--store", store];
     if full {
@@ -67,8 +71,8 @@ pub(crate) fn round(store: &str, full: bool) -> Step {
     }
 }
 
-fn in_namespaces(more: &[&str]) -> Step {
-    // `unshare` and the first process in its namespace ignore Ctrl+C. `timeout` follows it with SIGKILL.
+fn in_namespaces(extra_flags: &[&str]) -> Step {
+    // `unshare` and PID 1 of its namespace ignore Ctrl+C, so `timeout` follows the signal with SIGKILL.
     let ends_on_signal = Step::new("timeout").args(["--foreground", "--kill-after=1", "0"]);
-    ends_on_signal.args(["unshare"]).args(more).args(NAMESPACE_FLAGS).args([build::program("bench")])
+    ends_on_signal.args(["unshare"]).args(extra_flags).args(NAMESPACE_FLAGS).args([build::program("bench")])
 }

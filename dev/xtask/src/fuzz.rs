@@ -1,4 +1,4 @@
-//! `fuzz`: runs the targets of the crate `fuzz` under libFuzzer.
+//! The `fuzz` command. Runs the targets of the `fuzz` crate under libFuzzer.
 
 use std::{
     fs::{self, File},
@@ -10,20 +10,22 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::{
-    build, requirements,
+    build,
+    requirements::{self, Requirement},
     step::{Step, heading, target_dir},
 };
 
-/// Inputs may be longer than the longest line. One that takes ten seconds counts as a hang.
+/// Arguments for libFuzzer. The maximum input size exceeds the longest IRC line, and an input that takes ten
+/// seconds counts as a hang.
 const ARGUMENTS: [&str; 5] =
     ["-max_len=8192", "-timeout=10", "-dict=dictionary", "-exact_artifact_path=failure", "inputs"];
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// A target, named like its file in dev/fuzz/corpus. May be repeated. Default: all.
+    /// Fuzz target to run, named after its file in dev/fuzz/corpus. May be repeated. Defaults to all targets.
     #[arg(long)]
     target: Vec<String>,
-    /// Time for each target.
+    /// Number of seconds to run each target.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
 }
@@ -33,7 +35,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     for target in &options.target {
         ensure!(known.contains(target), "there is no target {target}. Choose from: {}", known.join(", "));
     }
-    requirements::install_missing(&[(&["c++"], "g++")])?;
+    requirements::install_missing(&[Requirement::new(&["c++"], "g++")])?;
     heading("the fuzzer");
     Step::cargo()
         .args(["build", "--quiet", "--workspace", "--bin", "fuzzer", "--features", "fuzz/libfuzzer"])
@@ -61,20 +63,21 @@ fn targets() -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Runs a target and prints its result. The next run continues with the inputs that this one has found.
+/// Runs a fuzz target, prints the result, and returns whether the target passed. The generated corpus is kept
+/// for the next run.
 fn passes(fuzzer: &Path, target: &str, seconds: u32) -> Result<bool> {
-    let folder = target_dir().join("fuzz").join(target);
-    fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
-    let (log, failure) = (folder.join("log"), folder.join("failure"));
+    let directory = target_dir().join("fuzz").join(target);
+    fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    let (log, failure) = (directory.join("log"), directory.join("failure"));
     if failure.exists() {
-        // It is tried again until it passes.
-        fs::rename(&failure, folder.join("inputs/last-failure"))?;
+        // Add the last failing input to the corpus, so that it is retried until it passes.
+        fs::rename(&failure, directory.join("inputs/last-failure"))?;
     }
     let status = Command::new(fuzzer)
         .arg(format!("-max_total_time={seconds}"))
         .args(ARGUMENTS)
         .env("FUZZ_TARGET", target)
-        .current_dir(&folder)
+        .current_dir(&directory)
         .stderr(File::create(&log)?)
         .status()
         .with_context(|| format!("cannot start {}", fuzzer.display()))?;
@@ -85,7 +88,9 @@ fn passes(fuzzer: &Path, target: &str, seconds: u32) -> Result<bool> {
     }
     eprintln!("    {target:18} FAILED ({status}), see {}", log.display());
     let cause = output.lines().skip_while(|line| !line.contains("panicked at") && !line.contains("ERROR"));
-    cause.take(2).for_each(|line| eprintln!("{line}"));
+    for line in cause.take(2) {
+        eprintln!("{line}");
+    }
     if let Ok(input) = fs::read(&failure) {
         eprintln!(
             "Add this line to dev/fuzz/corpus/{target}.txt, so that the tests run it:\n{}",

@@ -1,4 +1,4 @@
-//! `images`: container images of the operator and the chat node, without a container engine.
+//! The `images` command. Builds the operator and chat node container images without a container engine.
 
 use std::{
     env::{self, consts::ARCH},
@@ -11,20 +11,21 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 
 use crate::{
-    build, push, requirements,
+    build, push,
+    requirements::{self, Requirement},
     step::{Step, heading, target_dir},
 };
 
-/// The packages that have an image, each with others whose programs are in it as well.
+/// The images to build, as pairs of the main Cargo package and the additional packages in the same image.
 const IMAGES: [(&str, &[&str]); 2] = [("operator", &["chatctl"]), ("chat-node", &[])];
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Processors to build for, separated by commas.
+    /// CPU architectures to build for, separated by commas.
     #[arg(long, value_delimiter = ',', default_values = ["amd64", "arm64"])]
     platform: Vec<Platform>,
-    /// Then push the images and the charts to this registry, such as ghcr.io/organisation, with the
-    /// login from Docker's configuration file.
+    /// Push the images and charts to this registry, such as ghcr.io/organisation. Uses the credentials in
+    /// Docker's configuration file.
     #[arg(long, value_name = "REGISTRY")]
     push: Option<String>,
 }
@@ -38,7 +39,7 @@ pub(crate) enum Platform {
 }
 
 impl Platform {
-    /// The platform of a Kubernetes node, by its own name for it.
+    /// Parses the CPU architecture that a Kubernetes node reports, such as `amd64`.
     pub(crate) fn named(name: &str) -> Option<Self> {
         Self::from_str(name, false).ok()
     }
@@ -50,15 +51,19 @@ impl Platform {
         }
     }
 
-    /// The C compiler for this platform on a host with another one, and its Debian packages.
-    fn cross_compiler(self) -> requirements::Program {
+    /// Returns the C cross-compiler for this platform, with the Debian packages that provide it.
+    fn cross_compiler(self) -> Requirement {
         match self {
-            Self::Amd64 => (&["x86_64-linux-gnu-gcc"], "gcc-x86-64-linux-gnu libc6-dev-amd64-cross"),
-            Self::Arm64 => (&["aarch64-linux-gnu-gcc"], "gcc-aarch64-linux-gnu libc6-dev-arm64-cross"),
+            Self::Amd64 => {
+                Requirement::new(&["x86_64-linux-gnu-gcc"], "gcc-x86-64-linux-gnu libc6-dev-amd64-cross")
+            }
+            Self::Arm64 => {
+                Requirement::new(&["aarch64-linux-gnu-gcc"], "gcc-aarch64-linux-gnu libc6-dev-arm64-cross")
+            }
         }
     }
 
-    /// A `cargo build` for this platform.
+    /// Returns a `cargo build` command for this platform. Installs a cross-compiler if necessary.
     fn cargo_build(self) -> Result<Step> {
         let target = self.target();
         check_standard_library(target)?;
@@ -69,7 +74,7 @@ impl Platform {
         }
         let compiler = self.cross_compiler();
         requirements::install_missing(&[compiler])?;
-        Ok(build.env(&linker, compiler.0[0]))
+        Ok(build.env(&linker, compiler.names[0]))
     }
 }
 
@@ -87,24 +92,24 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     push::charts(registry)
 }
 
-/// The tag of an image.
+/// How the tag of an image is chosen.
 pub(crate) enum Tag {
     Version,
-    /// Changes with the program, so that a cluster that has an earlier image runs the new one.
+    /// The package version plus a hash of the binaries, so that a cluster never reuses a stale image.
     Content,
 }
 
-/// An image for one processor.
+/// A container image archive for one CPU architecture.
 pub(crate) struct Archive {
     digest: String,
-    /// Its name, such as `localhost/chat/operator:0.1.0`.
+    /// Image reference, such as `localhost/chat/operator:0.1.0`.
     pub(crate) image: String,
     pub(crate) file: PathBuf,
 }
 
-/// Builds the images of all programs for these processors.
+/// Builds the operator and chat node images for each of `platforms`.
 pub(crate) fn build(platforms: &[Platform], tag: &Tag) -> Result<Vec<Archive>> {
-    heading("the program that writes images");
+    heading("building the image writer");
     build::debug(&["images"])?;
     for platform in platforms {
         heading(&format!("operator and chat node for {}", platform.target()));
@@ -112,15 +117,15 @@ pub(crate) fn build(platforms: &[Platform], tag: &Tag) -> Result<Vec<Archive>> {
     }
     let mut archives = Vec::new();
     for (package, with) in IMAGES {
-        let of = |name: &str| {
+        let binary_paths = |name: &str| {
             let path = |platform: &Platform| target_dir().join(platform.target()).join("release").join(name);
             platforms.iter().map(path).collect::<Vec<_>>()
         };
-        let programs = of(package);
+        let programs = binary_paths(package);
         let tag = match tag {
             Tag::Version => None,
             Tag::Content => Some(content_tag(
-                programs.iter().chain(&with.iter().flat_map(|name| of(name)).collect::<Vec<_>>()),
+                programs.iter().chain(&with.iter().flat_map(|name| binary_paths(name)).collect::<Vec<_>>()),
             )?),
         };
         for (platform, program) in platforms.iter().zip(&programs) {
@@ -158,7 +163,7 @@ fn image(
     Ok(Archive { digest: word()?, image: word()?, file: word()?.into() })
 }
 
-/// The commit of the sources, unless they were changed since or are no clone.
+/// Returns the current Git commit, or `None` if there are uncommitted changes or this is not a Git checkout.
 fn revision() -> Option<String> {
     let git = |arguments: &[&str]| Step::new("git").args(arguments).output().ok();
     let unchanged = git(&["status", "--porcelain", "--untracked-files=no"])?.is_empty();
@@ -176,6 +181,6 @@ fn check_standard_library(target: &str) -> Result<()> {
     }
     bail!(
         "Rust's standard library for {target} is missing. Install it with `rustup target add {target}`, \
-         or choose the processors that you need with --platform"
+         or select other architectures with --platform"
     )
 }

@@ -1,4 +1,4 @@
-//! Installs the product with helm, as a user would.
+//! Installs the operator and an example room with Helm, as a user would.
 
 mod progress;
 
@@ -11,14 +11,13 @@ use crate::{
     step::{Step, heading, target_dir},
 };
 
-/// Namespace of the operator.
 const OPERATOR_NAMESPACE: &str = "chatroom-system";
 
-/// An existing cluster, and how to reach it.
+/// Connection settings for the Kubernetes cluster to install into.
 pub(crate) struct Target {
     /// Environment variables for kubectl and helm.
     pub(crate) environment: Vec<(String, String)>,
-    /// Context of the kubeconfig; `None` for the current one.
+    /// The kubeconfig context, or `None` to use the current context.
     pub(crate) context: Option<String>,
 }
 
@@ -32,18 +31,18 @@ impl Target {
     }
 
     fn step(&self, program: &str, context_flag: &str) -> Step {
-        let mut step = Step::new(program);
+        let mut command = Step::new(program);
         for (name, value) in &self.environment {
-            step = step.env(name, value);
+            command = command.env(name, value);
         }
         match &self.context {
-            Some(context) => step.args([context_flag, context]),
-            None => step,
+            Some(context) => command.args([context_flag, context]),
+            None => command,
         }
     }
 }
 
-/// Installs the CRDs and the operator.
+/// Installs the Helm charts for the CRDs and the operator.
 pub(crate) fn operator(target: &Target, images: &Images) -> Result<()> {
     heading("operator");
     let upgrade = |release: &str, values: &[String]| {
@@ -60,13 +59,14 @@ pub(crate) fn operator(target: &Target, images: &Images) -> Result<()> {
     upgrade("chatroom-operator", &values)
 }
 
-/// The room that everybody begins with: people apply it with kubectl.
+/// Path of the introductory example ChatRoom, which users apply with kubectl.
 const LOUNGE: &str = "manifests/examples/lounge.yaml";
 
-/// Time limit for the pod of `helm test`, its start on a slow host included. It ends as soon as a client fails.
+/// Timeout for the `helm test` pod, including its startup on a slow host. The pod exits early if a client
+/// fails.
 const TALK_WITHIN_SECONDS: u32 = 300;
 
-/// Installs the same room as the example `lounge`, and lets two clients talk in it.
+/// Installs the example room `lounge` with Helm, and checks that two clients can exchange messages in it.
 pub(crate) fn room(target: &Target, images: &Images) -> Result<()> {
     heading("the room `lounge`");
     let example = fs::read_to_string(LOUNGE).with_context(|| format!("cannot read {LOUNGE}"))?;
@@ -83,20 +83,21 @@ pub(crate) fn room(target: &Target, images: &Images) -> Result<()> {
         .args([format!("--set=test.timeoutSeconds={TALK_WITHIN_SECONDS}")])
         .args(["--wait"]);
     progress::run(upgrade, target, "default", "chatroom.dev/room=lounge")?;
-    heading("two clients talk in it");
-    // Later than the pod's own time limit, whose failure says more.
+    heading("testing the room with two clients");
+    // Longer than the pod's own timeout, which gives a more useful error.
     let timeout = format!("--timeout={}s", TALK_WITHIN_SECONDS + 60);
     target.helm().args(["test", "lounge", "--namespace", "default", "--logs", &timeout]).run()?;
     target.kubectl().args(["get", "chatrooms", "--namespace", "default", "--output", "wide"]).run()
 }
 
-/// The values with which the chart creates the room of a manifest: its spec.
+/// Extracts the `spec` of a ChatRoom manifest, for use as Helm values.
 fn chart_values(manifest: &str) -> String {
     let spec = manifest.lines().skip_while(|line| *line != "spec:").skip(1);
     spec.map(|line| format!("{}\n", line.strip_prefix("  ").unwrap_or(line))).collect()
 }
 
-/// The operator also hands the Secret on to the rooms.
+/// Returns the Helm argument that sets the image pull Secret, if any. The operator also uses this Secret for
+/// the rooms' pods.
 fn pull_secret(images: &Images) -> Option<String> {
     images.pull_secret.as_ref().map(|name| format!("--set-string=global.imagePullSecrets[0]={name}"))
 }

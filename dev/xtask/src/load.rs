@@ -1,4 +1,4 @@
-//! Images for clusters that take archives, and so need no registry.
+//! Loads image archives directly into local clusters, without a registry.
 
 use anyhow::{Context, Result};
 use host::root;
@@ -11,13 +11,13 @@ use crate::{
     step::{Step, heading},
 };
 
-/// Facts that the cluster's Kubernetes nodes report about themselves.
+/// Information about the nodes of a Kubernetes cluster.
 pub(crate) struct KubernetesNodes {
     pub(crate) platforms: Vec<Platform>,
     count: usize,
-    /// Whether they run k3s.
+    /// Whether the nodes run k3s.
     k3s: bool,
-    /// Profile of minikube, if they belong to one.
+    /// The minikube profile name, or `None` if this is not a minikube cluster.
     minikube: Option<String>,
 }
 
@@ -30,10 +30,12 @@ impl KubernetesNodes {
 
     fn parse(text: &str) -> Result<Self> {
         let rows: Vec<Vec<&str>> = text.lines().map(|line| line.split(',').collect()).collect();
-        let (first, mut platforms) = (rows.first().context("the cluster has no nodes")?, Vec::new());
+        let first = rows.first().context("the cluster has no nodes")?;
+        let mut platforms = Vec::new();
         for row in &rows {
-            let platform = Platform::named(row[0])
-                .with_context(|| format!("no images for Kubernetes nodes with {} processors", row[0]))?;
+            let platform = Platform::named(row[0]).with_context(|| {
+                format!("cannot build images for Kubernetes nodes with the architecture {}", row[0])
+            })?;
             if !platforms.contains(&platform) {
                 platforms.push(platform);
             }
@@ -43,8 +45,8 @@ impl KubernetesNodes {
         Ok(Self { platforms, count: rows.len(), k3s: column(1).contains("+k3s"), minikube })
     }
 
-    /// The command that loads an archive, whose path is to be added; `None` if the cluster needs a
-    /// registry.
+    /// Returns the command that loads an image archive into the cluster, or `None` if the cluster needs a
+    /// registry. The caller appends the archive's path.
     fn command(&self, context: &str) -> Option<Vec<String>> {
         let words = |text: &str| text.split(' ').map(str::to_owned).collect();
         if let Some(profile) = &self.minikube {
@@ -71,9 +73,9 @@ impl KubernetesNodes {
     pub(crate) fn check_loadable(&self, context: &str) -> Result<()> {
         let command = self.command(context).with_context(|| {
             format!(
-                "images cannot be loaded into the cluster of context {context}: it is none of kind, minikube, k3d, \
-                 Docker Desktop, or k3s on this machine. Name a registry that it can pull from, after `docker login`: \
-                 --registry REGISTRY"
+                "cannot load images into the cluster of context {context}: only kind, minikube, k3d, Docker Desktop \
+                 and a local k3s are supported. Run `docker login` for a registry that the cluster can pull from, \
+                 and pass --registry REGISTRY"
             )
         })?;
         if needs_root(&command) { root::obtain("to load images into the containerd of k3s") } else { Ok(()) }
@@ -82,7 +84,7 @@ impl KubernetesNodes {
     pub(crate) fn load(&self, context: &str, archives: &[Archive]) -> Result<()> {
         heading(&format!("images for the cluster of context {context}"));
         for archive in archives {
-            let command = self.command(context).context("the cluster takes no archives")?;
+            let command = self.command(context).context("the cluster cannot load image archives")?;
             let load = Step::new(&command[0]).args(&command[1..]).args([&archive.file]);
             if needs_root(&command) { load.elevated() } else { load }.run()?;
         }

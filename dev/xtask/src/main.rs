@@ -1,11 +1,11 @@
-//! The project's commands. `cargo xtask --help` lists them.
+//! Development commands for this project. `cargo xtask --help` lists them.
 //!
-//! This program has almost no dependencies, so that it starts at once. It builds the heavy programs
-//! and calls them.
+//! This binary has almost no dependencies, so that it compiles and starts quickly. It builds and runs the
+//! larger tools on demand.
 //!
 //! - Commands: `up.rs`, `check.rs`, `images.rs`, `bench.rs`, `faults.rs`, `fuzz.rs`, `new_machine.rs`.
-//! - Getting the product into a cluster: `build.rs`, `load.rs`, `push.rs`, `install.rs`.
-//! - Running others: `step.rs`, `parts.rs`, `watchdog.rs`, `privileges.rs`, `requirements.rs`.
+//! - Building and deploying to a cluster: `build.rs`, `load.rs`, `push.rs`, `install.rs`.
+//! - Running subprocesses: `cmd.rs`, `runner.rs`, `watchdog.rs`, `privileges.rs`, `requirements.rs`.
 
 mod bench;
 mod build;
@@ -34,7 +34,7 @@ use clap::{Parser, Subcommand};
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct Arguments {
     #[command(subcommand)]
-    verb: Verb,
+    command: Verb,
 }
 
 #[derive(Subcommand)]
@@ -42,39 +42,46 @@ enum Verb {
     /// Start a Kubernetes cluster on this host (or use an existing one), install the operator, and
     /// create a chat room.
     Up(up::Options),
-    /// Stop the cluster and remove everything that `up` created on this host. Build results stay
-    /// cached.
+    /// Stop the cluster and remove everything that `up` created on this host. Build artifacts stay cached.
     Down,
-    /// Build the container images, as archives that clusters and container engines load.
+    /// Build the container images as archives that clusters and container engines can load.
     Images(images::Options),
-    /// Run the lints and tests. Without an option: all lints, all tests that need no real process, and a selection of
-    /// the tests of real nodes, stores, browsers and a cluster.
+    /// Run the lints and tests.
+    ///
+    /// By default, runs all lints, all in-process tests, and a selection of the tests that use real chat
+    /// nodes, stores, browsers and a cluster.
     Test(check::Options),
-    /// Kill, freeze, cut off and starve the nodes of a stateful room while clients talk in it, and
-    /// check that no message is lost, duplicated or reordered.
+    /// Inject faults into a stateful room under load, and check that no message is lost, duplicated or
+    /// reordered.
+    ///
+    /// Chat nodes are killed, paused, partitioned and starved of resources.
     Faults(bench::Arguments),
-    /// Search for input that makes a parser panic, hang or take too much memory.
+    /// Fuzz the parsers to find input that causes a panic, a hang or excessive memory use.
     Fuzz(fuzz::Options),
-    /// Write CRDs, RBAC, the plain install and the examples into `manifests/` and the charts, and the
-    /// references of the CRDs and of the node's configuration into `docs/`.
+    /// Regenerate the CRDs, RBAC rules, install manifests, examples and reference documentation.
+    ///
+    /// The files are written to `manifests/`, the charts and `docs/`.
     Generate {
-        /// Change nothing. Fail if a file is out of date.
+        /// Fail if a generated file is out of date, instead of writing it.
         #[arg(long)]
         check: bool,
     },
     /// Build the documentation site with mdBook, and check its links.
     Site,
-    /// Run a benchmark, compared with similar systems, and print a table.
+    /// Run a benchmark, compare with similar systems, and print the results as a table.
     Bench(bench::Arguments),
-    /// Measure rooms and the operator in a cluster, and write `cluster.md` among the build results.
+    /// Benchmark rooms and the operator in a cluster, and write the results to
+    /// `target/benchmarks/cluster.md`.
     Numbers,
-    /// Type the README's commands as an ordinary user, with and without sudo, on a new machine: a minimal
-    /// Debian on this host, without its programs and caches. Takes more than an hour.
+    /// Test the README's commands on a fresh, minimal Debian system. Takes more than an hour.
+    ///
+    /// The system runs on this host, but without the host's tools and caches. The commands run as an ordinary
+    /// user, with and without sudo.
     NewMachine(new_machine::Options),
 }
 
 fn main() -> ExitCode {
-    match run(Arguments::parse().verb) {
+    match run(Arguments::parse().command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -83,10 +90,10 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(verb: Verb) -> Result<()> {
+fn run(command: Verb) -> Result<()> {
     step::enter_workspace()?;
     privileges::refuse_sudo()?;
-    match verb {
+    match command {
         Verb::Up(options) => up::up(&options),
         Verb::Down => up::down(),
         Verb::Images(options) => parts::with_limit(parts::LONG, || images::run(&options)),

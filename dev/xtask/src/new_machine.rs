@@ -1,6 +1,8 @@
-//! `new-machine`: types the README's commands, as an ordinary user, on a machine that has only what the README
-//! asks for: a minimal Debian in namespaces of its own. This finds install steps that are missing, which a host
-//! that is kept hides.
+//! The `new-machine` command. Runs the README's commands as an ordinary user on a test machine.
+//!
+//! The test machine is a fresh, minimal Debian system in separate Linux namespaces. It has only the
+//! prerequisites that the README lists. This reveals missing installation steps, which go unnoticed on a
+//! long-lived host.
 
 mod debian;
 mod namespaces;
@@ -27,51 +29,53 @@ use self::{
     steps::Ran,
 };
 use crate::{
-    privileges, requirements,
+    privileges,
+    requirements::{self, Requirement},
     step::{Step, heading, target_dir},
 };
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Run only this stage. Can be given several times.
+    /// Run only this group of the README's commands. May be repeated.
     #[arg(long, value_name = "STAGE")]
     only: Vec<Stage>,
-    /// Install only these tools besides Rust, Git and a C compiler. Can be given several times.
-    /// [default: micromamba, if this host has it]
+    /// Tool to install in addition to Rust, Git and a C compiler. May be repeated.
+    /// [default: micromamba, if installed on this host]
     #[arg(long, value_name = "TOOL")]
     with: Vec<Tool>,
-    /// Install nothing besides Rust, Git and a C compiler. Kubernetes is then compiled.
+    /// Install only Rust, Git and a C compiler. Kubernetes is then compiled from source.
     #[arg(long, conflicts_with = "with")]
     bare: bool,
-    /// Where to put the machine's files, up to 40 GB. The file system must not be an overlay.
+    /// Directory for the test machine's root file system, which takes up to 40 GB. Must not be on overlayfs.
     /// [default: new-machine in cargo's target directory]
     #[arg(long)]
     directory: Option<PathBuf>,
-    /// Minutes after which the machine ends, finished or not.
+    /// Timeout for the whole run, in minutes.
     #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u32).range(1..))]
     minutes: u32,
-    /// Keep the machine's files for `--shell` and `--kept`.
+    /// Keep the test machine's files after the run, for use with `--shell` and `--kept`.
     #[arg(long)]
     keep: bool,
-    /// Use the machine that `--keep` has kept, and keep it again.
+    /// Reuse the test machine from an earlier run with `--keep`. Its files are kept again.
     #[arg(long, conflicts_with_all = ["with", "bare"])]
     kept: bool,
-    /// Open a shell on the machine that `--keep` has kept, instead of a new one.
+    /// Open a shell on the test machine from an earlier run with `--keep`.
     #[arg(long, conflicts_with_all = ["only", "with", "bare", "minutes", "keep", "kept", "command"])]
     shell: bool,
-    /// Run this command, in the clone of the project, instead of the README's.
+    /// Command to run in the test machine's clone of the repository, instead of the README's commands.
     #[arg(last = true, conflicts_with = "only")]
     command: Vec<String>,
 }
 
-/// Network interface of a development cluster, of which a host can have only one.
+/// Sysfs path of the development cluster's network interface. It exists while a cluster runs, and a host can
+/// run only one cluster.
 const CLUSTER: &str = "/sys/class/net/chat-devcluster";
 
-/// Name of the directory with the machine's files. Each run removes it first, so the name must be one that
-/// nobody else uses.
+/// Name of the test machine's root directory. A new run deletes this directory, so the name must not clash
+/// with anything else.
 const FILES: &str = "chatroom-new-machine";
 
-/// Names of the results.
+/// Name of the file that captures the output of the commands.
 const LOG: &str = "output.log";
 const PAGE: &str = "results.md";
 
@@ -79,14 +83,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let results = target_dir().join("new-machine");
     let directory = options.directory.as_ref().unwrap_or(&results);
     for directory in [&results, directory] {
-        fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))?;
+        fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
     }
     if !root::is_root() {
         return run_as_root();
     }
     let directory = fs::canonicalize(directory)?;
     if (options.shell || options.kept) && !directory.join(FILES).exists() {
-        bail!("there is no machine in {}. Make one with --keep", directory.display());
+        bail!("there is no test machine in {}. Create one with --keep", directory.display());
     }
     if options.shell {
         return open_shell(&directory);
@@ -95,14 +99,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if options.command.is_empty() && Path::new(CLUSTER).exists() {
         bail!("a development cluster is running on this host. Remove it: cargo xtask down");
     }
-    requirements::install_missing(&[(&["debootstrap"], "debootstrap")])?;
+    requirements::install_missing(&[Requirement::new(&["debootstrap"], "debootstrap")])?;
 
     let start = Instant::now();
-    let afterwards = if options.keep || options.kept { Afterwards::Keep } else { Afterwards::Remove };
+    let cleanup = if options.keep || options.kept { Afterwards::Keep } else { Afterwards::Remove };
     let files = if options.kept { Files::Kept } else { Files::New };
-    let namespaces = Namespaces::start(&directory.join(FILES), options.minutes, files, afterwards)?;
+    let namespaces = Namespaces::start(&directory.join(FILES), options.minutes, files, cleanup)?;
     let outcome = use_machine(&namespaces, &directory.join(FILES), &results, options);
-    // The machine ends here. That takes a while, so the outcome is printed after it.
+    // Stop the test machine. This takes a while, so the outcome is printed afterwards.
     drop(namespaces);
     if root::was_asked_by_caller() {
         privileges::give_back(
@@ -110,28 +114,29 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         )?;
     }
     outcome.map_err(|error| {
-        let late = start.elapsed() >= Duration::from_secs(60 * u64::from(options.minutes));
-        let reason = if late { "The time was up (--minutes). " } else { "" };
+        let timed_out = start.elapsed() >= Duration::from_secs(60 * u64::from(options.minutes));
+        let reason = if timed_out { "The run timed out (see --minutes). " } else { "" };
         anyhow!("{error:#}. {reason}{}", how_to_look(options))
     })
 }
 
-/// Starts this command again through sudo, with the settings of the user that the machine copies.
+/// Re-executes this command through sudo. Preserves the user's environment variables that are needed to set
+/// up the test machine.
 fn run_as_root() -> Result<()> {
     root::obtain("to install a Debian system, and to run it in namespaces of its own")?;
-    let own = ["HOME", "CARGO_HOME", "CARGO_TARGET_DIR", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN"];
-    let own = own.into_iter().filter_map(|name| Some((name, env::var_os(name)?)));
-    let mut again = Command::new(env::current_exe()?);
-    again.args(env::args_os().skip(1)).envs(own).envs(debian::variables());
-    Err(root::elevated(again).exec()).context("cannot start sudo")
+    let user_vars = ["HOME", "CARGO_HOME", "CARGO_TARGET_DIR", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN"];
+    let user_vars = user_vars.into_iter().filter_map(|name| Some((name, env::var_os(name)?)));
+    let mut command = Command::new(env::current_exe()?);
+    command.args(env::args_os().skip(1)).envs(user_vars).envs(debian::variables());
+    Err(root::elevated(command).exec()).context("cannot start sudo")
 }
 
 fn check_file_system(directory: &Path) -> Result<()> {
     let file_system = Step::new("stat").args(["--file-system", "--format=%T"]).args([directory]).output()?;
     if file_system.trim() == "overlayfs" {
         bail!(
-            "{} is on an overlay file system, on which containers cannot have theirs. Choose another place \
-             with --directory",
+            "{} is on overlayfs, which cannot hold the containers' own overlay file systems. Choose another \
+             location with --directory",
             directory.display()
         );
     }
@@ -146,27 +151,27 @@ fn use_machine(namespaces: &Namespaces, root: &Path, results: &Path, options: &O
     }
     let log = results.join(LOG);
     let mut output = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
-    let mut all = Vec::new();
-    let outcome = lines(options).iter().try_for_each(|typed| {
-        let title = title(typed);
+    let mut completed = Vec::new();
+    let outcome = lines(options).iter().try_for_each(|command| {
+        let title = title(command);
         heading(&format!("on the new machine: {title}"));
-        debian::allow_sudo(namespaces, typed.may_use_sudo)?;
-        let ran = steps::run(title.clone(), debian::in_terminal(namespaces, &typed.line), &mut output)?;
-        let checked = typed.check(&ran).and_then(|()| debian::check_owners(namespaces));
-        all.push(ran);
+        debian::allow_sudo(namespaces, command.may_use_sudo)?;
+        let result = steps::run(title.clone(), debian::in_terminal(namespaces, &command.line), &mut output)?;
+        let checked = command.check(&result).and_then(|()| debian::check_owners(namespaces));
+        completed.push(result);
         checked.with_context(|| {
-            format!("`{title}` on the new machine, whose output is above and in {}", log.display())
+            format!("`{title}` on the new machine (its output is above and in {})", log.display())
         })
     });
-    write_results(&all, namespaces, &results.join(PAGE))?;
+    write_results(&completed, namespaces, &results.join(PAGE))?;
     outcome
 }
 
 fn set_up(namespaces: &Namespaces, root: &Path, options: &Options) -> Result<()> {
     heading("a new machine");
-    // Git would write its index as root.
+    // Without `--no-optional-locks`, Git would rewrite its index as root.
     if !Step::new("git").args(["--no-optional-locks", "status", "--porcelain"]).output()?.is_empty() {
-        eprintln!("    without the changes that are not committed");
+        eprintln!("    uncommitted changes are not included");
     }
     let start = Instant::now();
     debian::install(namespaces, root, &tools(options))?;
@@ -191,20 +196,20 @@ fn lines(options: &Options) -> Vec<Typed> {
     Stage::value_variants().iter().filter(is_chosen).flat_map(|stage| stage.lines()).collect()
 }
 
-/// The word as a shell reads it.
+/// Quotes `word` for a POSIX shell, if necessary.
 fn quoted(word: &str) -> String {
     let is_plain =
         !word.is_empty() && word.chars().all(|letter| letter.is_alphanumeric() || "-_./=".contains(letter));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
-/// The command's first line.
-fn title(typed: &Typed) -> String {
-    let line = typed.line.split_once('\n').map_or(typed.line.clone(), |(first, _)| format!("{first} …"));
-    if typed.may_use_sudo { line } else { format!("{line} # without sudo") }
+/// Returns the command's title for reports: its first line, with a note if sudo is not allowed.
+fn title(command: &Typed) -> String {
+    let line = command.line.split_once('\n').map_or(command.line.clone(), |(first, _)| format!("{first} …"));
+    if command.may_use_sudo { line } else { format!("{line} # without sudo") }
 }
 
-fn write_results(all: &[Ran], namespaces: &Namespaces, page: &Path) -> Result<()> {
+fn write_results(completed: &[Ran], namespaces: &Namespaces, page: &Path) -> Result<()> {
     let size = debian::mebibytes(namespaces)
         .map_or(String::new(), |size| format!(" Afterwards, the machine's files took {size} MiB."));
     let commit = Step::new("git").args(["describe", "--always"]).output()?;
@@ -212,22 +217,22 @@ fn write_results(all: &[Ran], namespaces: &Namespaces, page: &Path) -> Result<()
         "# On a new machine\n\nMeasured by `cargo xtask new-machine` at commit {}, downloads included.{size}\n\n\
          {}",
         commit.trim(),
-        steps::table(all)
+        steps::table(completed)
     );
     fs::write(page, &text).with_context(|| format!("cannot write {}", page.display()))?;
     println!("\n{text}");
     Ok(())
 }
 
-/// Tells how to get a shell on the machine whose command failed.
+/// Returns instructions for opening a shell on the test machine after a failure.
 fn how_to_look(options: &Options) -> String {
     let directory = options.directory.as_ref();
     let directory = directory.map_or(String::new(), |path| format!(" --directory {}", path.display()));
     let shell = format!("`cargo xtask new-machine --shell{directory}`");
     if options.keep || options.kept {
-        format!("{shell} opens a shell on it")
+        format!("{shell} opens a shell on the machine")
     } else {
-        format!("To look around on it, run this again with --keep, then {shell}")
+        format!("To inspect the machine, run this again with --keep, then {shell}")
     }
 }
 
@@ -237,8 +242,8 @@ fn open_shell(directory: &Path) -> Result<()> {
     namespaces.change_root(&root)?;
     debian::allow_sudo(&namespaces, true)?;
     eprintln!("The password for sudo is `{}`.", debian::PASSWORD);
-    // The status is that of the last command that was typed.
+    // Ignore the exit status, which is that of the user's last command.
     debian::in_terminal(&namespaces, "bash").status().context("cannot start a shell on the machine")?;
-    eprintln!("The machine's files stay. Remove them as root: rm -r {}", root.display());
+    eprintln!("The machine's files were kept. Remove them as root: rm -r {}", root.display());
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Runs the parts of a long command, one after the other or side by side, and reports their progress and outcome.
+//! Runs the steps of a long command, sequentially or concurrently, and reports their progress and outcome.
 
 use std::{
     cell::Cell,
@@ -16,9 +16,9 @@ use anyhow::{Error, Result, anyhow};
 
 use crate::step::heading;
 
-/// Time limit for commands that take seconds or a few minutes, downloads included.
+/// Timeout for commands that take at most a few minutes, including downloads.
 pub(crate) const SHORT: Duration = Duration::from_mins(15);
-/// Time limit for builds, and for runners whose tests have limits of their own.
+/// Timeout for builds, and for test runners that enforce their own per-test timeouts.
 pub(crate) const LONG: Duration = Duration::from_mins(90);
 
 thread_local! {
@@ -26,26 +26,28 @@ thread_local! {
     static LIMIT: Cell<Option<Duration>> = const { Cell::new(None) };
 }
 
-/// Whether this thread works beside another one. Then a command's output appears at its end, in one
-/// piece.
+/// Returns whether this is the background thread of [`run_concurrently`]. The output of background commands
+/// is buffered until they exit.
 pub(crate) fn in_background() -> bool {
     IN_BACKGROUND.get()
 }
 
-/// Time limit for each command that this thread runs. Commands whose duration the user chooses have none.
+/// Returns the timeout for each subprocess that this thread runs. Returns `None` if there is no timeout, for
+/// example because the user chooses the duration.
 pub(crate) fn limit() -> Option<Duration> {
     LIMIT.get()
 }
 
-/// Runs `work`, and ends each of its commands at the `limit`.
-pub(crate) fn with_limit<T>(limit: Duration, work: impl FnOnce() -> T) -> T {
-    let outer = LIMIT.replace(Some(limit));
+/// Calls `work`, and applies `timeout` to each subprocess that `work` runs.
+pub(crate) fn with_limit<T>(timeout: Duration, work: impl FnOnce() -> T) -> T {
+    let outer = LIMIT.replace(Some(timeout));
     let outcome = work();
     LIMIT.set(outer);
     outcome
 }
 
-/// Runs both, and returns their results. An error of the first one matters more.
+/// Runs `foreground` on this thread and `background` on a new thread, and returns both results. If both fail,
+/// returns the error of `foreground`.
 pub(crate) fn side_by_side<A, B: Send>(
     foreground: impl FnOnce() -> Result<A>,
     background: impl FnOnce() -> Result<B> + Send,
@@ -61,12 +63,12 @@ pub(crate) fn side_by_side<A, B: Send>(
     })
 }
 
-/// The names of the tests that made a part fail. It is attached to the part's error as context.
+/// Error context that lists the names of the failed tests.
 #[derive(Debug)]
 pub(crate) struct FailedTests(Vec<String>);
 
 impl FailedTests {
-    /// Attaches the names to an error, unless there are none.
+    /// Attaches the test names to `error` as context. Returns `error` unchanged if `names` is empty.
     pub(crate) fn add_to(error: Error, names: Vec<String>) -> Error {
         if names.is_empty() { error } else { error.context(Self(names)) }
     }
@@ -78,7 +80,7 @@ impl fmt::Display for FailedTests {
     }
 }
 
-/// The error of a part that did not start, because a part on another thread had failed.
+/// Error returned for a step that was not started because an earlier step failed, possibly on another thread.
 #[derive(Debug)]
 struct EarlierFailure(String);
 
@@ -88,20 +90,22 @@ impl fmt::Display for EarlierFailure {
     }
 }
 
-/// A line of the summary.
+/// The outcome of a finished step, as shown in the summary.
 struct FinishedPart {
     title: String,
     took: Duration,
     has_passed: bool,
 }
 
-/// The outcomes of the parts so far. A *check* is a group of parts that one command can repeat.
+/// Runs the steps of a test run and collects their outcomes for the final summary.
+///
+/// A *check* is a group of steps that the user can rerun with one command.
 pub(crate) struct Parts {
     started: Instant,
     finished: Mutex<Vec<FinishedPart>>,
     left_out: Mutex<BTreeSet<String>>,
     first_error: OnceLock<String>,
-    /// The command that repeats the first check that failed.
+    /// The command line that reruns the first failed check.
     repeat_command: OnceLock<String>,
     expected_checks: AtomicUsize,
     finished_checks: AtomicUsize,
@@ -122,18 +126,25 @@ impl Default for Parts {
 }
 
 impl Parts {
-    /// Prints the heading, runs the part and notes how long it took. Each of its commands is ended at the `limit`.
-    /// Once a part has failed, on any thread, no other one starts.
-    pub(crate) fn run<T>(&self, title: &str, limit: Duration, part: impl FnOnce() -> Result<T>) -> Result<T> {
+    /// Runs `step` under the heading `title`, and records its outcome and duration.
+    ///
+    /// `timeout` applies to each subprocess of the step. If an earlier step has failed on any thread, returns
+    /// an error without running `step`.
+    pub(crate) fn run<T>(
+        &self,
+        title: &str,
+        timeout: Duration,
+        step: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
         if let Some(error) = self.first_error.get() {
             return Err(Error::msg(EarlierFailure(error.clone())));
         }
         heading(title);
         let start = Instant::now();
-        let outcome = with_limit(limit, part);
+        let outcome = with_limit(timeout, step);
         let took = start.elapsed();
         let finished = FinishedPart { title: title.to_owned(), took, has_passed: outcome.is_ok() };
-        self.finished.lock().expect("no part panics").push(finished);
+        self.finished.lock().expect("no step panics").push(finished);
         outcome.map_err(|error| {
             let error = error.context(format!("{title}, after {} s", took.as_secs()));
             self.first_error.get_or_init(|| format!("{error:#}"));
@@ -141,13 +152,15 @@ impl Parts {
         })
     }
 
-    /// Announces further calls of [`Self::run_check`], for the progress report.
+    /// Adds `count` to the total number of checks shown in the progress output.
     pub(crate) fn expect_checks(&self, count: usize) {
         self.expected_checks.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// Runs a check and prints the progress. If the check fails, the summary shows `command`, followed by the names of
-    /// any [`FailedTests`].
+    /// Runs `check` and prints the overall progress.
+    ///
+    /// If the check fails, the summary suggests rerunning it with `command`, followed by the names of any
+    /// [`FailedTests`].
     pub(crate) fn run_check(&self, command: &str, check: impl FnOnce() -> Result<()>) -> Result<()> {
         let outcome = check();
         match &outcome {
@@ -168,25 +181,26 @@ impl Parts {
         outcome
     }
 
-    /// Notes that these tests do not run on this host. The reason names the remedy.
+    /// Records that `tests` are skipped on this host. `reason` should tell the user how to enable them.
     pub(crate) fn leave_out(&self, tests: &str, reason: &str) {
-        self.left_out.lock().expect("no part panics").insert(format!("{tests}: {reason}"));
+        self.left_out.lock().expect("no step panics").insert(format!("{tests}: {reason}"));
     }
 
-    /// Whether no tests were left out.
+    /// Returns whether no tests were skipped.
     pub(crate) fn is_complete(&self) -> bool {
-        self.left_out.lock().expect("no part panics").is_empty()
+        self.left_out.lock().expect("no step panics").is_empty()
     }
 
-    /// Prints the summary of a run with this outcome. Adds the command that repeats a failed check to the error.
+    /// Prints the summary of the run and returns `outcome`. If a check failed, appends the command that
+    /// reruns it to the error.
     pub(crate) fn conclude(&self, outcome: Result<()>) -> Result<()> {
-        eprintln!("\nSummary (some parts ran side by side):");
-        for FinishedPart { title, took, has_passed } in self.finished.lock().expect("no part panics").iter() {
+        eprintln!("\nSummary (some steps ran concurrently):");
+        for FinishedPart { title, took, has_passed } in self.finished.lock().expect("no step panics").iter() {
             eprintln!("  {:<6} {:>5} s  {title}", if *has_passed { "ok" } else { "FAILED" }, took.as_secs());
         }
         if !self.is_complete() {
-            eprintln!("\nLeft out:");
-            self.left_out.lock().expect("no part panics").iter().for_each(|line| eprintln!("  {line}"));
+            eprintln!("\nSkipped:");
+            self.left_out.lock().expect("no step panics").iter().for_each(|line| eprintln!("  {line}"));
         }
         eprintln!();
         match (outcome, self.repeat_command.get()) {

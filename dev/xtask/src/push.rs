@@ -1,4 +1,4 @@
-//! `images --push`: the images and the charts in a registry.
+//! Pushes the images and Helm charts to a registry, for `images --push`.
 
 use std::{
     fs,
@@ -15,7 +15,7 @@ use crate::{
 
 const CHARTS: [&str; 3] = ["chatroom-operator-crds", "chatroom-operator", "chatroom"];
 
-/// Fails early if something is missing that the push needs, because the builds before it take long.
+/// Checks that Helm is installed. Called before the slow image builds, to fail early.
 pub(crate) fn check() -> Result<()> {
     if requirements::find("helm").is_none() {
         bail!("pushing charts needs helm, which is not in PATH. Install it: https://helm.sh");
@@ -24,8 +24,8 @@ pub(crate) fn check() -> Result<()> {
 }
 
 pub(crate) fn images(registry: &str, archives: &[Archive]) -> Result<()> {
-    heading("the program that pushes images");
-    // It is no member of the workspace, so that the tests do not build it.
+    heading("building the image push tool");
+    // The push tool is not a workspace member, so that the tests do not build it.
     let build = target_dir().join("push");
     Step::cargo()
         .args([
@@ -59,12 +59,13 @@ pub(crate) fn charts(registry: &str) -> Result<()> {
     Ok(())
 }
 
-/// Registries on this host need no TLS, as with Docker.
+/// Returns the `--plain-http` flag if `registry` is on a loopback address. Docker does not require TLS for
+/// these either.
 fn plain_http(registry: &str) -> Option<&'static str> {
     is_loopback(registry).then_some("--plain-http")
 }
 
-/// Packages a chart whose default images are those in the registry.
+/// Packages a Helm chart with its default images pointing to `registry`. Returns the path of the package.
 fn package(chart: &str, registry: &str) -> Result<PathBuf> {
     let directory = target_dir().join("charts");
     let copy = directory.join(chart);

@@ -1,5 +1,5 @@
-//! System programs that the tests, and the stores in the cluster, need. `devcluster` takes care of
-//! what a cluster itself needs.
+//! System programs that the tests and the development cluster's stores need. `devcluster` installs the
+//! requirements of the cluster itself.
 
 use std::path::PathBuf;
 
@@ -8,65 +8,81 @@ pub(crate) use host::root::find;
 
 use crate::step::heading;
 
-/// A program, by its possible names, and the Debian package that contains it.
-pub(crate) type Program = (&'static [&'static str], &'static str);
+/// A required system program and the Debian package that provides it.
+#[derive(Clone, Copy)]
+pub(crate) struct Requirement {
+    /// Alternative names or absolute paths of the program. The requirement is met if any of them is found.
+    pub(crate) names: &'static [&'static str],
+    /// Name of the Debian package to install. Multiple names are separated by spaces.
+    pub(crate) package: &'static str,
+}
 
-pub(crate) const NEEDED: [Program; 15] = [
-    // Tests send signals with it.
-    (&["kill"], "procps"),
-    // A static program, from which the tests of the development cluster make an image.
-    (&["busybox"], "busybox-static"),
-    (&["node"], "nodejs"),
-    (&["npm"], "npm"),
-    (&["flake8"], "flake8"),
-    (&["mypy"], "mypy"),
-    (&["chromium", "chromium-browser", "google-chrome"], "chromium"),
-    // Makes certificates as people do.
-    (&["openssl"], "openssl"),
-    (STORE, "redis-tools"),
-    (POSTGRES, "postgresql"),
-    (&["pgbouncer", "/usr/sbin/pgbouncer"], "pgbouncer"),
-    // Clients that people have, and a library for bots, which is a file of the system's Python.
-    (&["irssi"], "irssi"),
-    (&["weechat-headless"], "weechat-headless"),
-    (WEECHAT_FIFO, "weechat-plugins"),
-    (&["/usr/lib/python3/dist-packages/irc/bot.py"], "python3-irc"),
+impl Requirement {
+    pub(crate) const fn new(names: &'static [&'static str], package: &'static str) -> Self {
+        Self { names, package }
+    }
+}
+
+/// System programs that `cargo xtask test` needs.
+pub(crate) const FOR_TESTS: [Requirement; 15] = [
+    // Used by tests to send signals.
+    Requirement::new(&["kill"], "procps"),
+    // A static binary, from which the development cluster's tests build an image.
+    Requirement::new(&["busybox"], "busybox-static"),
+    Requirement::new(&["node"], "nodejs"),
+    Requirement::new(&["npm"], "npm"),
+    Requirement::new(&["flake8"], "flake8"),
+    Requirement::new(&["mypy"], "mypy"),
+    Requirement::new(&["chromium", "chromium-browser", "google-chrome"], "chromium"),
+    // Creates certificates the way users do.
+    Requirement::new(&["openssl"], "openssl"),
+    Requirement::new(STORE, "redis-tools"),
+    Requirement::new(POSTGRES, "postgresql"),
+    Requirement::new(&["pgbouncer", "/usr/sbin/pgbouncer"], "pgbouncer"),
+    // Common IRC clients, and a Python library for IRC bots.
+    Requirement::new(&["irssi"], "irssi"),
+    Requirement::new(&["weechat-headless"], "weechat-headless"),
+    Requirement::new(WEECHAT_FIFO, "weechat-plugins"),
+    Requirement::new(&["/usr/lib/python3/dist-packages/irc/bot.py"], "python3-irc"),
 ];
 
-/// `devcluster` installs it when it is needed, and a newer version with it.
-pub(crate) const GO: Program = (&["go", "/usr/local/go/bin/go"], "golang-go");
+/// The Go toolchain. `devcluster` installs it on demand, and uses it to get a newer version.
+pub(crate) const GO: Requirement = Requirement::new(&["go", "/usr/local/go/bin/go"], "golang-go");
 
-/// The plugin through which the tests type into WeeChat.
+/// Possible paths of WeeChat's FIFO plugin, through which the tests send input to WeeChat.
 const WEECHAT_FIFO: &[&str] = &[
     "/usr/lib/x86_64-linux-gnu/weechat/plugins/fifo.so",
     "/usr/lib/aarch64-linux-gnu/weechat/plugins/fifo.so",
     "/usr/lib/weechat/plugins/fifo.so",
 ];
 
-/// Shows a process another time.
-const FAKETIME: Program = (&["faketime"], "faketime");
+/// The `faketime` tool, which runs a process with a fake system time.
+const FAKETIME: Requirement = Requirement::new(&["faketime"], "faketime");
 
-/// Programs for the slow tests, which push to a registry, make file systems, and inject all faults of stores.
-pub(crate) const FOR_FULL: [Program; 3] = [
-    (&["docker-registry"], "docker-registry"),
-    (&["mkfs.ext4", "/usr/sbin/mkfs.ext4"], "e2fsprogs"),
+/// Additional system programs that `cargo xtask test --full` needs.
+pub(crate) const FOR_FULL_TESTS: [Requirement; 3] = [
+    Requirement::new(&["docker-registry"], "docker-registry"),
+    Requirement::new(&["mkfs.ext4", "/usr/sbin/mkfs.ext4"], "e2fsprogs"),
     FAKETIME,
 ];
 
-/// Programs for injecting faults.
-pub(crate) const FOR_FAULTS: [Program; 5] = [
-    (&["ip"], "iproute2"),
-    (&["nft"], "nftables"),
-    (&["strace"], "strace"),
-    (&["unshare"], "util-linux"),
+/// System programs that fault injection needs.
+pub(crate) const FOR_FAULT_INJECTION: [Requirement; 5] = [
+    Requirement::new(&["ip"], "iproute2"),
+    Requirement::new(&["nft"], "nftables"),
+    Requirement::new(&["strace"], "strace"),
+    Requirement::new(&["unshare"], "util-linux"),
     FAKETIME,
 ];
 
-/// The server of Valkey or Redis. `redis-tools` contains it as well, under the name of another
-/// program, which decides by the name it is called with.
+/// Possible names of the Valkey or Redis server binary.
+///
+/// `redis-check-rdb` from `redis-tools` is the same binary as `redis-server`, and selects its mode by the
+/// name that it is invoked with.
 const STORE: &[&str] = &["valkey-server", "redis-server", "redis-check-rdb"];
 
-/// The server of PostgreSQL. Debian keeps it out of PATH, in a folder for each version.
+/// Possible names and paths of the PostgreSQL server binary. Debian installs it in a versioned directory
+/// outside `PATH`.
 const POSTGRES: &[&str] = &[
     "postgres",
     "/usr/lib/postgresql/15/bin/postgres",
@@ -75,14 +91,16 @@ const POSTGRES: &[&str] = &[
     "/usr/lib/postgresql/18/bin/postgres",
 ];
 
-/// Installs the missing programs of the tests.
+/// Installs any missing system programs that the tests need. If `full` is set, includes the programs for
+/// `--full`.
 pub(crate) fn ensure(full: bool) -> Result<()> {
-    install_missing(&NEEDED)?;
-    if full { install_missing(&FOR_FULL) } else { Ok(()) }
+    install_missing(&FOR_TESTS)?;
+    if full { install_missing(&FOR_FULL_TESTS) } else { Ok(()) }
 }
 
-/// Installs missing programs where that is possible. Otherwise fails with the command to type.
-pub(crate) fn install_missing(needed: &[Program]) -> Result<()> {
+/// Installs the Debian packages for any missing programs in `needed`. On failure, the error explains how to
+/// install them manually.
+pub(crate) fn install_missing(needed: &[Requirement]) -> Result<()> {
     let packages = missing(needed);
     if packages.is_empty() {
         return Ok(());
@@ -95,18 +113,18 @@ pub(crate) fn install_missing(needed: &[Program]) -> Result<()> {
     }
 }
 
-/// Path of the server of Valkey or Redis, which is installed if necessary. Stores in the
-/// development cluster run it.
+/// Returns the path of the Valkey or Redis server, and installs it if necessary. The development cluster uses
+/// this binary for its store image.
 pub(crate) fn store() -> Result<PathBuf> {
-    install_missing(&[(STORE, "redis-tools")])?;
+    install_missing(&[Requirement::new(STORE, "redis-tools")])?;
     STORE
         .iter()
         .find_map(|name| find(name))
         .context("cannot find valkey-server or redis-server, although it is installed")
 }
 
-/// The packages of those programs that are missing.
-pub(crate) fn missing(needed: &[Program]) -> Vec<&'static str> {
+/// Returns the Debian packages of the programs in `needed` that are not installed.
+pub(crate) fn missing(needed: &[Requirement]) -> Vec<&'static str> {
     let found = |names: &[&str]| names.iter().any(|name| find(name).is_some());
-    needed.iter().filter(|(names, _)| !found(names)).map(|(_, package)| *package).collect()
+    needed.iter().filter(|required| !found(required.names)).map(|required| required.package).collect()
 }

@@ -1,4 +1,4 @@
-//! Runs other programs. Prints each command and how long it took, and names the command in errors.
+//! Runs subprocesses. Prints each command line and its duration, and includes the command line in errors.
 
 use std::{
     env,
@@ -20,20 +20,20 @@ use crate::{parts, watchdog::watch};
 const CHECK_EVERY: Duration = Duration::from_secs(3);
 const CLEANS_UP_WITHIN: Duration = Duration::from_secs(30);
 
-/// Changes to the directory of the workspace, so that relative paths work wherever the command was
-/// typed.
+/// Changes the working directory to the workspace root, so that relative paths work wherever xtask was
+/// started.
 pub(crate) fn enter_workspace() -> Result<()> {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let root = here.ancestors().nth(2).context("cannot find the directory of the workspace")?;
     env::set_current_dir(root).with_context(|| format!("cannot enter {}", root.display()))
 }
 
-/// Prints a heading, so that progress can be followed.
+/// Prints a progress heading to stderr.
 pub(crate) fn heading(text: &str) {
     eprintln!("\n==> {text}");
 }
 
-/// A command to be run.
+/// A builder for a subprocess. Wraps [`Command`] with logging, timeouts and error context.
 pub(crate) struct Step(Command);
 
 impl Step {
@@ -44,16 +44,17 @@ impl Step {
         Self(command)
     }
 
-    /// The cargo that runs this program.
+    /// Creates a command for the Cargo executable that started this process.
     pub(crate) fn cargo() -> Self {
         let mut cargo = Self::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        // `cargo run` describes this program in these variables. Build scripts that read them, such
-        // as ring's, would run again after every build by hand, and most crates be compiled again.
-        let describes_us = |name: &OsStr| {
+        // `cargo run` sets these variables to describe xtask. Some build scripts, such as ring's, depend on
+        // them. Inheriting the variables would rerun those scripts, and recompile most crates, after every
+        // manual build.
+        let is_package_variable = |name: &OsStr| {
             let name = name.to_string_lossy();
             name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
         };
-        for (name, _) in env::vars_os().filter(|(name, _)| describes_us(name)) {
+        for (name, _) in env::vars_os().filter(|(name, _)| is_package_variable(name)) {
             cargo.0.env_remove(name);
         }
         cargo
@@ -69,15 +70,18 @@ impl Step {
         self
     }
 
-    /// The same command as root, through sudo if necessary. Its variables must be set before.
+    /// Makes the command run as root, through sudo if necessary. Set environment variables before calling
+    /// this method.
     pub(crate) fn elevated(self) -> Self {
         let mut command = root::elevated(self.0);
         command.stdin(Stdio::null());
         Self(command)
     }
 
-    /// Runs the command to its end, unless `check`, which is called every few seconds, fails before. Then the
-    /// command gets SIGTERM and time to clean up.
+    /// Runs the command to completion, calling `check` every few seconds.
+    ///
+    /// If `check` fails, terminates the command and returns that error. The command receives SIGTERM, then
+    /// SIGKILL after a grace period.
     pub(crate) fn run_while(mut self, mut check: impl FnMut() -> Result<()>) -> Result<()> {
         let text = self.text();
         eprintln!("    {text}");
@@ -98,7 +102,7 @@ impl Step {
         Err(reason)
     }
 
-    /// Runs the command to its end. Its output goes where ours goes.
+    /// Runs the command to completion and forwards its output. Fails if the command exits unsuccessfully.
     pub(crate) fn run(mut self) -> Result<()> {
         let text = self.text();
         eprintln!("    {text}");
@@ -107,7 +111,7 @@ impl Step {
         let status = if parts::in_background() {
             let (mut read, write) = std::io::pipe()?;
             let child = self.0.stdout(write.try_clone()?).stderr(write).spawn().with_context(cannot_start)?;
-            // The command also holds the other end of the pipe.
+            // Close this process's write end of the pipe. Otherwise, reading would never reach EOF.
             drop(self);
             watch(child, &text, |mut child| {
                 let mut output = Vec::new();
@@ -126,9 +130,10 @@ impl Step {
         Ok(())
     }
 
-    /// Runs the command to its end. Its standard output also goes to a file in [`results`].
-    pub(crate) fn run_into(mut self, name: &str) -> Result<()> {
-        let path = results()?.join(name);
+    /// Runs the command to completion, printing its stdout and also saving it as `file_name` in
+    /// [`results_dir`].
+    pub(crate) fn run_into(mut self, file_name: &str) -> Result<()> {
+        let path = results()?.join(file_name);
         let mut file = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
         let text = self.text();
         eprintln!("    {text}");
@@ -145,7 +150,7 @@ impl Step {
         Ok(())
     }
 
-    /// Runs the command to its end and returns its standard output.
+    /// Runs the command to completion and returns its stdout.
     pub(crate) fn output(mut self) -> Result<String> {
         let text = self.text();
         let child =
@@ -158,32 +163,33 @@ impl Step {
     fn text(&self) -> String {
         let program = Path::new(self.0.get_program());
         let mut text = program.file_name().unwrap_or(program.as_os_str()).to_string_lossy().into_owned();
-        // The options for sudo end with PATH, and would hide the command.
+        // Omit sudo's options, which would obscure the actual command. The last of them sets `PATH`.
         let is_path =
             |arg: &OsStr| program == Path::new("sudo") && arg.as_encoded_bytes().starts_with(b"PATH=");
-        for arg in self.0.get_args().skip(self.0.get_args().position(is_path).map_or(0, |at| at + 1)) {
+        let first_shown = self.0.get_args().position(is_path).map_or(0, |index| index + 1);
+        for arg in self.0.get_args().skip(first_shown) {
             let _ = write!(text, " {}", arg.to_string_lossy());
         }
         text
     }
 }
 
-fn wait_within(child: &mut Child, limit: Duration) -> Result<Option<ExitStatus>> {
+fn wait_within(child: &mut Child, timeout: Duration) -> Result<Option<ExitStatus>> {
     let start = Instant::now();
-    while child.try_wait()?.is_none() && start.elapsed() < limit {
+    while child.try_wait()?.is_none() && start.elapsed() < timeout {
         thread::sleep(Duration::from_millis(20));
     }
     Ok(child.try_wait()?)
 }
 
-/// Directory of the results of measurements.
+/// Returns the directory for benchmark results, creating it if necessary.
 pub(crate) fn results() -> Result<PathBuf> {
     let results = target_dir().join("benchmarks");
-    fs::create_dir_all(&results).with_context(|| format!("cannot make {}", results.display()))?;
+    fs::create_dir_all(&results).with_context(|| format!("cannot create {}", results.display()))?;
     Ok(results)
 }
 
-/// Directory of cargo's build results.
+/// Returns Cargo's target directory.
 pub(crate) fn target_dir() -> PathBuf {
     env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from)
 }

@@ -1,4 +1,4 @@
-//! `up` and `down`.
+//! The `up` and `down` commands.
 
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
@@ -14,35 +14,37 @@ use crate::{
     step::{Step, heading},
 };
 
-/// The purpose of root in commands that start a cluster.
+/// Reason shown to the user when a command requests root to start a cluster.
 pub(crate) const FOR_A_CLUSTER: &str =
     "to run a Kubernetes cluster (namespaces, cgroups, mounts, routes) and to install missing packages";
 
-const WITHOUT_ROOT: &str = "These ways need no root:
+const WITHOUT_ROOT: &str = "These alternatives do not need root:
   cargo run --bin chat-node -- --data ./data    # one chat node; then open http://localhost:8080/
-  cargo xtask up --context CONTEXT              # in a cluster that you have; see --help";
+  cargo xtask up --context CONTEXT              # in an existing cluster; see --help";
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Kubernetes nodes of the development cluster.
+    /// Number of Kubernetes nodes in the development cluster.
     #[arg(long, default_value_t = 3, conflicts_with = "context")]
     nodes: u8,
-    /// Run optimised binaries, as they are shipped, for measurements. They take minutes longer to
-    /// build.
+    /// Use optimised release binaries, for benchmarking. They take several minutes longer to build.
     #[arg(long, conflicts_with = "context")]
     release: bool,
-    /// Use the existing cluster of this kubeconfig context instead of starting one. kind, minikube, k3d,
-    /// Docker Desktop, and k3s on this machine get the images without a registry.
+    /// Use the existing cluster of this kubeconfig context instead of starting a cluster.
+    ///
+    /// No registry is needed for kind, minikube, k3d, Docker Desktop or a local k3s.
     #[arg(long)]
     context: Option<String>,
-    /// Push the images to this registry, with the login from Docker's configuration file, and let the
-    /// cluster pull them from there.
+    /// Registry to push the images to, and for the cluster to pull them from. Uses the credentials in
+    /// Docker's configuration file.
     #[arg(long, requires = "context")]
     registry: Option<String>,
-    /// Build and push nothing: use REGISTRY/operator:TAG and REGISTRY/chat-node:TAG.
+    /// Use the existing images REGISTRY/operator:TAG and REGISTRY/chat-node:TAG instead of building and
+    /// pushing images.
     #[arg(long, requires = "registry")]
     tag: Option<String>,
-    /// Secret with the registry's login, which exists in the namespaces chatroom-system and default.
+    /// Name of the image pull Secret for the registry. It must exist in the namespaces chatroom-system and
+    /// default.
     #[arg(long, requires = "registry")]
     pull_secret: Option<String>,
 }
@@ -62,15 +64,15 @@ fn start_devcluster(nodes: u8, release: bool) -> Result<(Target, Images)> {
     heading("the project's binaries");
     if !release {
         eprintln!(
-            "    quickly compiled, hardly optimised: an idle node takes twice the processor time of a shipped one. To \
-             measure, use --release"
+            "    using a debug build: an idle chat node takes twice the CPU time of a release build. For \
+             benchmarks, use --release"
         );
     }
     build::debug(&["devcluster", "operator", "chat-node"])?;
     let devcluster = build::program("devcluster");
     let programs = if release { Programs::release()? } else { Programs::debug() };
     heading("a Kubernetes cluster on this host");
-    // The cluster mostly downloads and waits, so the last binaries are compiled beside it.
+    // Starting the cluster mostly downloads and waits, so compile the remaining binaries concurrently.
     side_by_side(
         || Step::new(&devcluster).args(["up", "--nodes", &nodes.to_string()]).run(),
         || build::debug(&["chatctl", "kubectl-chatroom"]),
@@ -100,14 +102,15 @@ fn use_existing_cluster(context: &str, options: &Options) -> Result<(Target, Ima
         (registry, _) => build_images(&target, context, registry.as_deref())?,
     };
     let image = |name: &str| {
-        let is_it = |reference: &&String| reference.contains(&format!("/{name}:"));
-        references.iter().find(is_it).cloned().with_context(|| format!("there is no image {name}"))
+        let has_name = |reference: &&String| reference.contains(&format!("/{name}:"));
+        references.iter().find(has_name).cloned().with_context(|| format!("there is no image {name}"))
     };
     let (operator, chat_node) = (image("operator")?, image("chat-node")?);
     Ok((target, Images { operator, chat_node, store: None, pull_secret: options.pull_secret.clone() }))
 }
 
-/// Builds the images for the cluster's processors, and takes them there. Returns their names.
+/// Builds images for the cluster's CPU architectures and returns their references. Pushes the images to
+/// `registry` if given, and otherwise loads them into the cluster.
 fn build_images(target: &Target, context: &str, registry: Option<&str>) -> Result<Vec<String>> {
     let nodes = KubernetesNodes::read(target)?;
     if registry.is_none() {
@@ -126,47 +129,47 @@ fn build_images(target: &Target, context: &str, registry: Option<&str>) -> Resul
 
 fn print_next_steps(target: &Target) -> Result<()> {
     println!("\nThe room `lounge` is running. Next steps:\n");
-    let say = |command: &str, what: &str| println!("  {command:<58} # {what}");
+    let suggest = |command: &str, what: &str| println!("  {command:<58} # {what}");
     let kubectl = match &target.context {
         None => {
-            // Unlike a port-forward, the Service's address outlives every pod.
+            // Unlike a port-forward, the Service's address keeps working when pods are replaced.
             let address = ["get", "service", "lounge", "--namespace", "default", "--output"];
             let address = target.kubectl().args(address).args(["jsonpath={.spec.clusterIP}"]).output()?;
             println!("  Open http://{}:8080/ in two tabs, or", bracketed(&address));
-            say(&format!("irssi --connect {address}"), "and /join #lounge");
-            say("eval \"$(target/debug/devcluster env)\"", "use this cluster's kubectl and helm");
-            say("kubectl chatroom status lounge", "nodes, guarantees and problems");
-            say("kubectl delete pod lounge-0", "nobody in the room will notice");
+            suggest(&format!("irssi --connect {address}"), "and /join #lounge");
+            suggest("eval \"$(target/debug/devcluster env)\"", "use this cluster's kubectl and helm");
+            suggest("kubectl chatroom status lounge", "nodes, guarantees and problems");
+            suggest("kubectl delete pod lounge-0", "users in the room will not notice");
             "kubectl".to_owned()
         }
         Some(context) => {
             let kubectl = format!("kubectl --context {context}");
             let forward = format!("{kubectl} port-forward service/lounge 6667:6667 8080:8080");
-            say(&forward, "then http://localhost:8080/");
-            say("irssi --connect localhost", "and /join #lounge");
-            say("cargo install --locked --path operator/chatctl", "the plugin `kubectl chatroom`");
+            suggest(&forward, "then http://localhost:8080/");
+            suggest("irssi --connect localhost", "and /join #lounge");
+            suggest("cargo install --locked --path operator/chatctl", "the plugin `kubectl chatroom`");
             kubectl
         }
     };
     println!("  {kubectl} get chatrooms --output wide");
-    say(&format!("{kubectl} explain chatroom.spec"), "all settings of a room");
+    suggest(&format!("{kubectl} explain chatroom.spec"), "all settings of a room");
     match &target.context {
         None => {
-            say(
+            suggest(
                 "target/debug/devcluster metrics",
-                "for `kubectl top` and autoscaling on CPU; compiles for minutes",
+                "for `kubectl top` and autoscaling on CPU; takes minutes to compile",
             );
-            say("cargo xtask down", "remove the cluster");
+            suggest("cargo xtask down", "remove the cluster");
         }
-        Some(context) => say(
+        Some(context) => suggest(
             &format!("helm --kube-context {context} uninstall lounge --namespace default"),
-            "delete the room; its volumes stay",
+            "delete the room; its volumes are kept",
         ),
     }
     Ok(())
 }
 
-/// An address as part of a URL.
+/// Formats an IP address as the host of a URL. IPv6 addresses are enclosed in brackets.
 fn bracketed(address: &str) -> String {
     if address.contains(':') { format!("[{address}]") } else { address.to_owned() }
 }

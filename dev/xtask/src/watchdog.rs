@@ -1,4 +1,4 @@
-//! Ends a command, and the processes that it has started, at its time limit.
+//! Terminates a subprocess and its descendants when its timeout expires.
 
 use std::{
     fs,
@@ -13,14 +13,16 @@ use host::root;
 
 use crate::parts;
 
-/// Time for processes to end after a signal.
+/// Time that processes are given to exit after each signal.
 const GRACE: Duration = Duration::from_secs(20);
 
-/// Calls `wait`, which waits for the child, and fails if that takes longer than the [limit](parts::limit) of the
-/// current part. `text` names the command.
-pub(crate) fn watch<T>(child: Child, text: &str, wait: impl FnOnce(Child) -> Result<T>) -> Result<T> {
+/// Waits for `child` by calling `wait`. If the [command timeout](runner::command_timeout) expires, kills the
+/// child's process tree and fails.
+///
+/// `command_line` identifies the child in error messages.
+pub(crate) fn watch<T>(child: Child, command_line: &str, wait: impl FnOnce(Child) -> Result<T>) -> Result<T> {
     let Some(limit) = parts::limit() else { return wait(child) };
-    let error = &format!("`{text}` did not end within its time limit of {} s", limit.as_secs());
+    let error = &format!("`{command_line}` timed out after {} s", limit.as_secs());
     let id = child.id();
     let (waiting, ended) = mpsc::channel::<()>();
     thread::scope(|scope| {
@@ -35,8 +37,8 @@ pub(crate) fn watch<T>(child: Child, text: &str, wait: impl FnOnce(Child) -> Res
                     return true;
                 }
             }
-            // The process belongs to another user, or a daemon keeps its output open.
-            eprintln!("error: {error}, and cannot be ended. Its process is {id}");
+            // The process belongs to another user, or a daemon keeps its output pipe open.
+            eprintln!("error: {error}, and cannot be killed. Its PID is {id}");
             process::exit(1)
         });
         let outcome = wait(child);
@@ -49,14 +51,16 @@ pub(crate) fn watch<T>(child: Child, text: &str, wait: impl FnOnce(Child) -> Res
 }
 
 fn send(signal: &str, processes: &[u32]) {
-    // The shell has `kill` built in. It fails for processes that have ended in the meantime.
+    // Use the shell's built-in `kill`. It fails for processes that have already exited.
     let mut kill = Command::new("sh");
     kill.args(["-c", r#"kill -s "$0" "$@""#, signal]).args(processes.iter().map(u32::to_string));
-    // Some of the processes may be root's.
+    // Some of the processes may belong to root.
     let _ = if root::is_granted() { root::elevated(kill) } else { kill }.output();
 }
 
-/// A process group would be simpler, but Ctrl-C would no longer reach the command.
+/// Returns the PIDs of the process `root` and all of its descendants.
+///
+/// Signalling a process group would be simpler, but Ctrl+C does not reach a command in a separate group.
 fn with_descendants(root: u32) -> Vec<u32> {
     let with_parent = |entry: fs::DirEntry| {
         let status = fs::read_to_string(entry.path().join("status")).ok()?;

@@ -1,5 +1,5 @@
-//! Writes a container image of one program, with the list of the program's components, as archives
-//! that container engines load. `cargo xtask images` builds the programs and calls this.
+//! Writes a container image archive and its software bill of materials (SBOM). `cargo xtask images` builds
+//! the binaries and then runs this tool.
 
 mod package;
 
@@ -15,28 +15,28 @@ use tar::Archive;
 
 use crate::package::Package;
 
-/// Write the image of a program of this workspace.
+/// Write a container image for a binary of this workspace.
 #[derive(Parser)]
 struct Arguments {
-    /// The static program, built for the platform of the image.
+    /// Path of the statically linked binary, built for the image's platform.
     #[arg(long)]
     binary: PathBuf,
-    /// Package that the program was built from; also the name of the image.
+    /// Cargo package that the binary was built from. Also used as the image name.
     #[arg(long)]
     package: String,
-    /// Further packages whose programs are beside the first one, and go into the same image.
+    /// Additional packages to include in the image. Their binaries must be in the same directory as --binary.
     #[arg(long)]
     with: Vec<String>,
-    /// Rust's name of the platform, such as aarch64-unknown-linux-gnu.
+    /// Rust target triple, such as aarch64-unknown-linux-gnu.
     #[arg(long)]
     target: String,
-    /// Tag of the image, instead of the package's version.
+    /// Image tag. Defaults to the package's version.
     #[arg(long)]
     tag: Option<String>,
-    /// Commit that the program was built from.
+    /// Git commit that the binary was built from.
     #[arg(long)]
     revision: Option<String>,
-    /// Directory for the archive and the list of components.
+    /// Output directory for the image archive and the SBOM.
     #[arg(long)]
     output: PathBuf,
 }
@@ -56,7 +56,7 @@ fn run(arguments: &Arguments) -> Result<()> {
     let binary = &arguments.binary;
     let program = fs::read(binary).with_context(|| format!("cannot read {}", binary.display()))?;
     let architecture = architecture(&program)
-        .with_context(|| format!("{} is not a Linux program for amd64 or arm64", binary.display()))?;
+        .with_context(|| format!("{} is not a Linux binary for amd64 or arm64", binary.display()))?;
     let mut labels = package.labels();
     if let Some(revision) = &arguments.revision {
         labels.insert("org.opencontainers.image.revision".to_owned(), revision.clone());
@@ -73,17 +73,17 @@ fn run(arguments: &Arguments) -> Result<()> {
     let output = &arguments.output;
     let image = build(&spec, output)?;
     let stem = format!("{}-{tag}-{architecture}", package.name);
-    let (image_file, components) =
-        (output.join(format!("{stem}.tar")), output.join(format!("{stem}.cdx.json")));
+    let image_file = output.join(format!("{stem}.tar"));
+    let sbom_file = output.join(format!("{stem}.cdx.json"));
     fs::rename(&image.archive, &image_file)
         .with_context(|| format!("cannot write {}", image_file.display()))?;
-    fs::write(&components, package.components(&arguments.with, &arguments.target)?)
-        .with_context(|| format!("cannot write {}", components.display()))?;
+    fs::write(&sbom_file, package.components(&arguments.with, &arguments.target)?)
+        .with_context(|| format!("cannot write {}", sbom_file.display()))?;
     println!("{}  {}  {}", digest(&image_file)?, image.reference, image_file.display());
     Ok(())
 }
 
-/// Digest of the manifest in an image archive, by which clusters can pin the image.
+/// Reads the manifest digest from an image archive. Clusters can use the digest to pin the image.
 fn digest(archive: &Path) -> Result<String> {
     for entry in Archive::new(File::open(archive)?).entries()? {
         let entry = entry?;

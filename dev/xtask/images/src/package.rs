@@ -1,4 +1,4 @@
-//! Cargo's metadata of a package: labels for its image, and the libraries in its program.
+//! Reads a package's Cargo metadata to generate its image labels and software bill of materials (SBOM).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -38,10 +38,10 @@ impl Package {
             .into()
     }
 
-    /// The crates in the program for a target, and in those of further packages, as a CycloneDX
-    /// document. Crates that only take part in the build are left out.
-    pub(crate) fn components(&self, with: &[String], target: &str) -> Result<String> {
-        let packages = [&self.name].into_iter().chain(with).flat_map(|name| ["--package", name]);
+    /// Generates a CycloneDX SBOM of the crates that are linked into this package and `extra_packages` on
+    /// `target`. Build dependencies and procedural macros are omitted.
+    pub(crate) fn components(&self, extra_packages: &[String], target: &str) -> Result<String> {
+        let packages = [&self.name].into_iter().chain(extra_packages).flat_map(|name| ["--package", name]);
         let tree = [
             "tree",
             "--locked",
@@ -73,8 +73,8 @@ impl Package {
     }
 }
 
-/// Name, version and licence in a line such as `serde v1.0.0|MIT OR Apache-2.0|`. Crates of this
-/// workspace, whose lines have a path, are the program itself.
+/// Parses a `cargo tree` line such as `serde v1.0.0|MIT OR Apache-2.0|` into name, version and licence.
+/// Returns `None` for workspace crates, which are not third-party components.
 fn component(line: &str) -> Option<(String, String, String)> {
     let mut parts = line.split('|');
     let (package, license) = (parts.next()?, parts.next()?);

@@ -1,4 +1,4 @@
-//! Reads the archive of an image for one processor, and the list of components beside it.
+//! Reads a single-platform image archive and its SBOM.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -10,10 +10,10 @@ use serde_json::Value;
 
 pub(crate) struct Archive {
     files: BTreeMap<String, Vec<u8>>,
-    /// The image's entry in the index of the archive.
-    pub(crate) entry: Value,
-    /// CycloneDX document with the crates in the program.
-    pub(crate) components: Vec<u8>,
+    /// The image's manifest descriptor from the archive's `index.json`.
+    pub(crate) descriptor: Value,
+    /// The image's software bill of materials, as a CycloneDX document.
+    pub(crate) sbom: Vec<u8>,
 }
 
 impl Archive {
@@ -28,18 +28,17 @@ impl Archive {
             files.insert(name, bytes);
         }
         let index = files.get("index.json").and_then(|bytes| serde_json::from_slice::<Value>(bytes).ok());
-        let entry = index.and_then(|index| index.pointer("/manifests/0").cloned());
-        let entry = entry.with_context(|| format!("{} is not an image archive", path.display()))?;
-        let components = path.with_extension("cdx.json");
-        let components =
-            fs::read(&components).with_context(|| format!("cannot read {}", components.display()))?;
-        Ok(Self { files, entry, components })
+        let descriptor = index.and_then(|index| index.pointer("/manifests/0").cloned());
+        let descriptor = descriptor.with_context(|| format!("{} is not an image archive", path.display()))?;
+        let sbom_path = path.with_extension("cdx.json");
+        let sbom = fs::read(&sbom_path).with_context(|| format!("cannot read {}", sbom_path.display()))?;
+        Ok(Self { files, descriptor, sbom })
     }
 
-    /// Name and tag without a registry, such as `operator:0.1.0`.
+    /// Returns the image's name and tag without the registry, such as `operator:0.1.0`.
     pub(crate) fn name(&self) -> Result<String> {
-        let name = self.entry["annotations"]["io.containerd.image.name"].as_str();
-        let name = name.context("the image archive does not name its image")?;
+        let name = self.descriptor["annotations"]["io.containerd.image.name"].as_str();
+        let name = name.context("the image archive has no image name")?;
         Ok(name.rsplit('/').next().unwrap_or(name).to_owned())
     }
 

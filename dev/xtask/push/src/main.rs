@@ -1,5 +1,5 @@
-//! Pushes image archives to a registry: all processors under one name, and the list of components
-//! of each as its referrer. `cargo xtask images --push` calls this.
+//! Pushes image archives to a registry as multi-platform images. Each image's software bill of materials
+//! (SBOM) is attached as an OCI referrer. `cargo xtask images --push` runs this tool.
 
 mod archive;
 mod registry;
@@ -14,16 +14,16 @@ use clap::Parser;
 use crate::archive::Archive;
 use crate::registry::Registry;
 
-/// Push images to a registry, with the login from Docker's configuration file.
+/// Push images to a registry, using the credentials in Docker's configuration file.
 #[derive(Parser)]
 struct Arguments {
-    /// Host of the registry, with the path before the images' names: ghcr.io/organisation
+    /// Registry host and repository prefix, such as ghcr.io/organisation.
     #[arg(long)]
     registry: String,
     /// Connect without TLS.
     #[arg(long)]
     plain_http: bool,
-    /// Archives that `cargo xtask images` wrote.
+    /// Image archives written by `cargo xtask images`.
     #[arg(required = true)]
     archives: Vec<PathBuf>,
 }

@@ -1,4 +1,4 @@
-//! One repository of a registry, and what is pushed there.
+//! Pushes images to one repository of an OCI registry.
 
 use anyhow::{Context, Result};
 use docker_credential::{CredentialRetrievalError, DockerCredential};
@@ -11,18 +11,18 @@ use sha2::{Digest, Sha256};
 
 use crate::archive::Archive;
 
-const INDEX: &str = "application/vnd.oci.image.index.v1+json";
-const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
-const COMPONENTS: &str = "application/vnd.cyclonedx+json";
+const INDEX_MEDIA_TYPE: &str = "application/vnd.oci.image.index.v1+json";
+const MANIFEST_MEDIA_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
+const SBOM_MEDIA_TYPE: &str = "application/vnd.cyclonedx+json";
 
 pub(crate) struct Registry {
     client: Client,
     image: Reference,
-    login: RegistryAuth,
+    credentials: RegistryAuth,
 }
 
 impl Registry {
-    /// `name` is the image's name and tag.
+    /// Creates a client for the image `name`, which includes the tag, in `registry`.
     pub(crate) fn new(registry: &str, name: &str, plain_http: bool) -> Result<Self> {
         let image = format!("{registry}/{name}");
         let image: Reference = image.parse().with_context(|| format!("{image} is not an image name"))?;
@@ -30,76 +30,77 @@ impl Registry {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let protocol = if plain_http { ClientProtocol::Http } else { ClientProtocol::Https };
         let client = Client::new(ClientConfig { protocol, ..ClientConfig::default() });
-        let login = login(image.resolve_registry())?;
-        Ok(Self { client, image, login })
+        let credentials = read_credentials(image.resolve_registry())?;
+        Ok(Self { client, image, credentials })
     }
 
-    /// Pushes an image for several processors and returns its digest.
+    /// Pushes `archives` as one multi-platform image and returns its digest.
     pub(crate) async fn push(&self, archives: Vec<Archive>) -> Result<String> {
         let host = self.image.resolve_registry();
-        self.push_all(archives).await.map_err(|error| match is_unauthorized(&error) {
+        self.push_images_and_index(archives).await.map_err(|error| match is_unauthorized(&error) {
             true => error.context(format!(
-                "{host} rejects the login from Docker's configuration file; renew it with `docker login {host}`"
+                "{host} rejected the credentials in Docker's configuration file; renew them with `docker login {host}`"
             )),
             false => error,
         })
     }
 
-    /// The tag comes last, so that it never names an incomplete image.
-    async fn push_all(&self, archives: Vec<Archive>) -> Result<String> {
-        self.client.auth(&self.image, &self.login, RegistryOperation::Push).await?;
+    /// Pushes each platform's image, then the tagged image index. The tag is pushed last so that it never
+    /// refers to an incomplete image.
+    async fn push_images_and_index(&self, archives: Vec<Archive>) -> Result<String> {
+        self.client.auth(&self.image, &self.credentials, RegistryOperation::Push).await?;
         let mut entries = Vec::new();
         for archive in archives {
-            let manifest = archive.blob(&archive.entry)?;
+            let manifest = archive.blob(&archive.descriptor)?;
             let parsed: Value = serde_json::from_slice(manifest)?;
             for blob in parsed["layers"].as_array().into_iter().flatten().chain([&parsed["config"]]) {
                 let bytes = archive.blob(blob)?;
                 self.push_blob(bytes).await?;
             }
-            let mut subject = self.push_manifest(None, MANIFEST, manifest).await?;
-            self.push_components(&subject, &archive.components).await?;
-            subject["platform"] = archive.entry["platform"].clone();
+            let mut subject = self.push_manifest(None, MANIFEST_MEDIA_TYPE, manifest).await?;
+            self.push_sbom(&subject, &archive.sbom).await?;
+            subject["platform"] = archive.descriptor["platform"].clone();
             entries.push(subject);
         }
-        let index = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": entries});
-        let pushed = self.push_manifest(self.image.tag(), INDEX, &serde_json::to_vec(&index)?).await?;
+        let index = json!({"schemaVersion": 2, "mediaType": INDEX_MEDIA_TYPE, "manifests": entries});
+        let pushed =
+            self.push_manifest(self.image.tag(), INDEX_MEDIA_TYPE, &serde_json::to_vec(&index)?).await?;
         Ok(pushed["digest"].as_str().unwrap_or_default().to_owned())
     }
 
-    /// Attaches the list of components to the image that `subject` describes.
-    async fn push_components(&self, subject: &Value, components: &[u8]) -> Result<()> {
+    /// Attaches an SBOM as an OCI referrer to the image manifest that `subject` describes.
+    async fn push_sbom(&self, subject: &Value, sbom: &[u8]) -> Result<()> {
         let empty = self.push_blob(b"{}").await?;
-        let layer = self.push_blob(components).await?;
+        let layer = self.push_blob(sbom).await?;
         let descriptor = |media_type: &str, digest: &str, size: usize| json!({"mediaType": media_type, "digest": digest, "size": size});
         let manifest = serde_json::to_vec(&json!({
-            "schemaVersion": 2, "mediaType": MANIFEST, "artifactType": COMPONENTS,
+            "schemaVersion": 2, "mediaType": MANIFEST_MEDIA_TYPE, "artifactType": SBOM_MEDIA_TYPE,
             "config": descriptor("application/vnd.oci.empty.v1+json", &empty, 2),
-            "layers": [descriptor(COMPONENTS, &layer, components.len())],
+            "layers": [descriptor(SBOM_MEDIA_TYPE, &layer, sbom.len())],
             "subject": subject,
         }))?;
-        let mut referrer = self.push_manifest(None, MANIFEST, &manifest).await?;
+        let mut referrer = self.push_manifest(None, MANIFEST_MEDIA_TYPE, &manifest).await?;
         let digest = subject["digest"].as_str().unwrap_or_default();
-        let known = self
-            .client
-            .pull_referrers(&self.at(digest), None)
-            .await
-            .with_context(|| format!("cannot list what refers to {}", self.at(digest)))?;
-        if known.manifests.iter().any(|entry| referrer["digest"] == *entry.digest) {
+        let referrers =
+            self.client.pull_referrers(&self.reference_by_digest(digest), None).await.with_context(|| {
+                format!("cannot list the referrers of {}", self.reference_by_digest(digest))
+            })?;
+        if referrers.manifests.iter().any(|entry| referrer["digest"] == *entry.digest) {
             return Ok(());
         }
-        // Registries without an API for referrers have them in an index with this tag. It may list
-        // others already, such as signatures.
-        referrer["artifactType"] = json!(COMPONENTS);
-        let mut index = serde_json::to_value(known)?;
-        index["mediaType"] = json!(INDEX);
+        // Registries without the referrers API store the referrers in an index under this fallback tag. The
+        // index may already list other referrers, such as signatures.
+        referrer["artifactType"] = json!(SBOM_MEDIA_TYPE);
+        let mut index = serde_json::to_value(referrers)?;
+        index["mediaType"] = json!(INDEX_MEDIA_TYPE);
         index["manifests"].as_array_mut().context("the list of referrers is invalid")?.push(referrer);
         let tag = digest.replace(':', "-");
-        self.push_manifest(Some(&tag), INDEX, &serde_json::to_vec(&index)?).await.map(drop)
+        self.push_manifest(Some(&tag), INDEX_MEDIA_TYPE, &serde_json::to_vec(&index)?).await.map(drop)
     }
 
-    /// Pushes a blob unless the registry has it, and returns its digest.
+    /// Pushes a blob unless the registry already has it, and returns the blob's digest.
     async fn push_blob(&self, bytes: &[u8]) -> Result<String> {
-        let digest = digest(bytes);
+        let digest = sha256_digest(bytes);
         let push = async {
             if !self.client.blob_exists(&self.image, &digest).await? {
                 self.client.push_blob(&self.image, bytes.to_vec(), &digest).await?;
@@ -110,26 +111,26 @@ impl Registry {
         Ok(digest)
     }
 
-    /// Pushes a manifest or an index and returns its descriptor. Without a tag, only its digest names
-    /// it.
+    /// Pushes a manifest or an image index and returns its descriptor. If `tag` is `None`, the manifest is
+    /// pushed by digest.
     async fn push_manifest(&self, tag: Option<&str>, media_type: &str, bytes: &[u8]) -> Result<Value> {
-        let digest = digest(bytes);
-        let place = match tag {
+        let digest = sha256_digest(bytes);
+        let reference = match tag {
             Some(tag) => Reference::with_tag(
                 self.image.registry().to_owned(),
                 self.image.repository().to_owned(),
                 tag.to_owned(),
             ),
-            None => self.at(&digest),
+            None => self.reference_by_digest(&digest),
         };
         self.client
-            .push_manifest_raw(&place, bytes.to_vec(), media_type.parse()?)
+            .push_manifest_raw(&reference, bytes.to_vec(), media_type.parse()?)
             .await
-            .with_context(|| format!("cannot push {place}"))?;
+            .with_context(|| format!("cannot push {reference}"))?;
         Ok(json!({"mediaType": media_type, "digest": digest, "size": bytes.len()}))
     }
 
-    fn at(&self, digest: &str) -> Reference {
+    fn reference_by_digest(&self, digest: &str) -> Reference {
         let (registry, repository) = (self.image.registry(), self.image.repository());
         Reference::with_digest(registry.to_owned(), repository.to_owned(), digest.to_owned())
     }
@@ -147,14 +148,14 @@ fn is_unauthorized(error: &anyhow::Error) -> bool {
     })
 }
 
-/// The login for a registry in Docker's configuration file, or in the helper that the file names.
-fn login(host: &str) -> Result<RegistryAuth> {
+/// Reads the credentials for a registry from Docker's configuration file or its credential helper.
+fn read_credentials(host: &str) -> Result<RegistryAuth> {
     match docker_credential::get_credential(host) {
         Ok(DockerCredential::UsernamePassword(user, password)) => Ok(RegistryAuth::Basic(user, password)),
         Ok(DockerCredential::IdentityToken(_)) => anyhow::bail!(
             "Docker's login for {host} is an identity token, which cannot be used here. Log in with a password or an access token"
         ),
-        // Not logged in: some registries take images from everybody.
+        // Not logged in. Some registries accept anonymous pushes.
         Err(
             CredentialRetrievalError::ConfigNotFound
             | CredentialRetrievalError::ConfigReadError
@@ -164,7 +165,7 @@ fn login(host: &str) -> Result<RegistryAuth> {
     }
 }
 
-fn digest(bytes: &[u8]) -> String {
+fn sha256_digest(bytes: &[u8]) -> String {
     let hex: String = Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect();
     format!("sha256:{hex}")
 }

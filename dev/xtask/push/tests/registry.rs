@@ -1,7 +1,7 @@
-//! Pushes to a real registry that wants a password, and looks at what users can pull from it. The
-//! registry is Debian's `docker-registry`, started by the test on an address of its own.
+//! Pushes to a real, password-protected registry and checks what can be pulled from it. The test starts
+//! Debian's `docker-registry` on a reserved local address.
 //!
-//! `cargo test --manifest-path dev/xtask/push/Cargo.toml`
+//! Run with `cargo test --manifest-path dev/xtask/push/Cargo.toml`.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -16,8 +16,8 @@ use oci_client::{Client, Reference};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// `user:secret`, as bcrypt hashes it.
-const PASSWORDS: &str = "user:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
+/// Contents of an htpasswd file for the user `user` with the password `secret`.
+const HTPASSWD: &str = "user:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
 
 struct Server {
     _process: Process,
@@ -28,8 +28,8 @@ impl Server {
     fn start(directory: &Path) -> Self {
         let address = harness::reserve();
         let passwords = directory.join("passwords");
-        fs::write(&passwords, PASSWORDS).unwrap();
-        // JSON is YAML.
+        fs::write(&passwords, HTPASSWD).unwrap();
+        // JSON is valid YAML.
         let settings = json!({
             "version": 0.1,
             "storage": {"filesystem": {"rootdirectory": directory.join("storage")}},
@@ -62,8 +62,9 @@ impl Server {
     }
 }
 
-/// An archive as `cargo xtask images` writes it, with a text instead of a layer.
-fn archive(directory: &Path, architecture: &str) -> PathBuf {
+/// Writes an image archive in the format of `cargo xtask images`, with placeholder text as its layer. Returns
+/// the archive's path.
+fn write_archive(directory: &Path, architecture: &str) -> PathBuf {
     let path = directory.join(format!("chat-node-1-{architecture}.tar"));
     let mut tar = tar::Builder::new(File::create(&path).unwrap());
     let mut add = |name: &str, bytes: &[u8]| {
@@ -96,7 +97,7 @@ async fn users_pull_their_platform_and_its_components() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     let server = Server::start(directory);
-    let archives = ["amd64", "arm64"].map(|architecture| archive(directory, architecture));
+    let archives = ["amd64", "arm64"].map(|architecture| write_archive(directory, architecture));
 
     let refused = server.push(directory, "wrong", &archives);
     let message = String::from_utf8(refused.stderr).unwrap();

@@ -1,4 +1,5 @@
-//! The parts that need root, since they create namespaces, cgroups and mounts. Without root they are left out.
+//! Tests that need root because they create namespaces, cgroups and mounts. They are skipped if root is
+//! unavailable.
 //!
 //! `devcluster` and `e2e` run as the user, and call sudo themselves.
 
@@ -16,87 +17,89 @@ use crate::{
     step::Step,
 };
 
-/// Gets the programs of the default cluster ahead of time.
-pub(super) fn get_kubernetes(parts: &Parts) -> Result<()> {
+/// Downloads or builds the Kubernetes binaries before the cluster tests need them. Does nothing without root.
+pub(super) fn get_kubernetes(runner: &Parts) -> Result<()> {
     if !root::is_granted() {
         return Ok(());
     }
-    parts.run("the programs of Kubernetes", LONG, || devcluster(&["build"]))
+    runner.run("Kubernetes binaries", LONG, || devcluster(&["build"]))
 }
 
-/// Compiles metrics-server ahead of time.
-pub(super) fn get_metrics_server(parts: &Parts) -> Result<()> {
+/// Compiles metrics-server before the cluster tests need it. Does nothing without root.
+pub(super) fn get_metrics_server(runner: &Parts) -> Result<()> {
     if !root::is_granted() {
         return Ok(());
     }
-    parts.run("metrics-server", LONG, || devcluster(&["build", "--metrics-server"]))
+    runner.run("metrics-server", LONG, || devcluster(&["build", "--metrics-server"]))
 }
 
 pub(super) fn scenarios(
-    parts: &Parts,
+    runner: &Parts,
     title: &str,
     tools: &Tools,
-    programs: &Programs,
+    binaries: &Programs,
     arguments: &[&str],
 ) -> Result<()> {
-    run(parts, title, LONG, || end_to_end(tools, programs, arguments))
+    run(runner, title, LONG, || end_to_end(tools, binaries, arguments))
 }
 
-pub(super) fn self_test(parts: &Parts) -> Result<()> {
-    get_metrics_server(parts)?;
-    run(parts, "the development cluster's own test", SHORT, || devcluster(&["self-test"]))
+pub(super) fn self_test(runner: &Parts) -> Result<()> {
+    get_metrics_server(runner)?;
+    run(runner, "the development cluster's own test", SHORT, || devcluster(&["self-test"]))
 }
 
-pub(super) fn store_faults(parts: &Parts, tools: &Tools, store: &str) -> Result<()> {
-    run(parts, &format!("all faults of the store {store}"), LONG, || {
+pub(super) fn store_faults(runner: &Parts, tools: &Tools, store: &str) -> Result<()> {
+    run(runner, &format!("all fault injection tests for {store}"), LONG, || {
         tools.add_to(faults::round(store, true))?.elevated().run()
     })
 }
 
-/// `bench` is the optimised program, with a node beside it.
-pub(super) fn long_history(parts: &Parts, bench: &Path) -> Result<()> {
-    [("on Raft", &[][..]), ("in PostgreSQL", &["--store", "postgres"])].into_iter().try_for_each(
-        |(place, store)| {
-            let measure = || Step::new(bench).args(["history", "--check"]).args(store).elevated().run();
-            run(parts, &format!("a long history {place}"), LONG, measure)
-        },
-    )
+/// Tests a very large message history, first with Raft and then with PostgreSQL.
+///
+/// `bench` is the path of the release build of the benchmark binary. `chat-node` must be in the same directory.
+pub(super) fn test_long_history(runner: &Parts, bench: &Path) -> Result<()> {
+    for (backend, store_args) in [("on Raft", &[][..]), ("in PostgreSQL", &["--store", "postgres"])] {
+        let measure = || Step::new(bench).args(["history", "--check"]).args(store_args).elevated().run();
+        run(runner, &format!("a long history {backend}"), LONG, measure)?;
+    }
+    Ok(())
 }
 
-/// Runs the end-to-end program with these additional arguments in a new cluster, then removes that.
-pub(super) fn end_to_end<S: AsRef<OsStr>>(tools: &Tools, programs: &Programs, arguments: &[S]) -> Result<()> {
+/// Runs the end-to-end tests in a new cluster, then deletes the cluster. `arguments` are passed to the `e2e`
+/// binary.
+pub(super) fn end_to_end<S: AsRef<OsStr>>(tools: &Tools, binaries: &Programs, arguments: &[S]) -> Result<()> {
     let store = requirements::store()?;
-    // Not the path of this process: the build of the tests has replaced its file.
+    // `current_exe` would not work, because building the tests has replaced this process's executable.
     let xtask = build::program("xtask");
-    // The scenarios begin with an empty cluster. A run that was killed has left its own, as does `xtask up`.
+    // The scenarios need an empty cluster. Remove any cluster left by `xtask up` or by a killed run.
     devcluster(&["down"])?;
-    let ran = tools
+    let test_result = tools
         .add_to(Step::new(build::program("e2e")))?
-        .args([OsStr::new("--operator"), programs.operator.as_os_str()])
-        .args([OsStr::new("--chat-node"), programs.chat_node.as_os_str()])
+        .args([OsStr::new("--operator"), binaries.operator.as_os_str()])
+        .args([OsStr::new("--chat-node"), binaries.chat_node.as_os_str()])
         .args([OsStr::new("--store"), store.as_os_str()])
         .args([OsStr::new("--devcluster"), build::program("devcluster").as_os_str()])
         .args([OsStr::new("--xtask"), xtask.as_os_str()])
         .args(arguments)
         .run();
-    // Removes what the program has left, after a failure as well.
-    let gone = devcluster(&["down"]);
-    ran.and(gone)
+    // Remove the cluster even if the tests failed.
+    let cleanup_result = devcluster(&["down"]);
+    test_result.and(cleanup_result)
 }
 
-/// Whether there is root. If not, notes that `tests` are left out.
-pub(super) fn is_there_for(parts: &Parts, tests: &str) -> bool {
-    root::obtain("for this").inspect_err(|refusal| parts.leave_out(tests, &refusal.to_string())).is_ok()
+/// Returns whether root privileges are available. If not, records `tests` as skipped.
+pub(super) fn is_there_for(runner: &Parts, tests: &str) -> bool {
+    root::obtain("for this").inspect_err(|error| runner.leave_out(tests, &error.to_string())).is_ok()
 }
 
-/// Runs a part if there is root.
+/// Runs a test step that needs root, or records it as skipped if root is unavailable.
 pub(super) fn run(
-    parts: &Parts,
+    runner: &Parts,
     title: &str,
-    limit: Duration,
-    part: impl FnOnce() -> Result<()>,
+    timeout: Duration,
+    step: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
-    if is_there_for(parts, title) { parts.run(title, limit, part) } else { Ok(()) }
+    if is_there_for(runner, title) { runner.run(title, timeout, step) } else { Ok(()) }
 }
 
 fn devcluster(arguments: &[&str]) -> Result<()> {

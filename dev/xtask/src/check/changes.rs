@@ -11,7 +11,8 @@ use crate::step::Step;
 const WORKSPACE_SETTINGS: [&str; 6] =
     ["Cargo.toml", "Cargo.lock", "rust-toolchain.toml", "rustfmt.toml", ".cargo/", ".config/"];
 
-/// Path prefixes, each with a package that generates, includes or tests those files although they are not its own.
+/// Pairs of a path prefix and a Cargo package that generates, includes or tests the files under that prefix,
+/// although they are outside the package.
 const OTHER_READERS: [(&str, &str); 6] = [
     ("ARCHITECTURE.md", "xtask"),
     ("charts/", "operator"),
@@ -23,15 +24,16 @@ const OTHER_READERS: [(&str, &str); 6] = [
 
 /// The files that differ from a base commit.
 pub(super) struct Changes {
-    /// Paths from the root of the workspace. Deleted and untracked files are included.
+    /// Paths of the changed files, relative to the workspace root. Includes deleted and untracked files.
     pub(super) files: BTreeSet<String>,
-    /// The Cargo packages that contain or read these files. `*` stands for all of them.
+    /// Names of the Cargo packages that contain or read a changed file. `*` means all packages.
     pub(super) packages: BTreeSet<String>,
 }
 
 impl Changes {
-    /// Compares the working tree with the commit at which it branched off from `base`. Without a base, uses the upstream
-    /// branch, or `HEAD` if there is none.
+    /// Finds the changes in the working tree since its merge base with `base`.
+    ///
+    /// `base` defaults to the upstream branch, or to `HEAD` if there is no upstream branch.
     pub(super) fn since(base: Option<&str>, workspace: &Path) -> Result<Self> {
         let git =
             |arguments: &[&str]| Step::new("git").args(["-C"]).args([workspace]).args(arguments).output();
@@ -39,7 +41,7 @@ impl Changes {
             .context("--changed needs a Git checkout. Without one, run `cargo xtask test`")?;
         let base = base.or(upstream.split_whitespace().next()).unwrap_or("HEAD");
         let commit = git(&["merge-base", "HEAD", base]).with_context(|| {
-            format!("cannot compare with `{base}`. Name a branch or a commit: --changed main")
+            format!("cannot compare with `{base}`. Specify a branch or a commit: --changed main")
         })?;
         let tracked = git(&["diff", "--name-only", "--no-renames", "-z", commit.trim()])?;
         let untracked = git(&["ls-files", "--others", "--exclude-standard", "-z"])?;
@@ -92,7 +94,8 @@ fn affected_packages(file: &str, workspace: &Path) -> Vec<String> {
     owner.into_iter().chain(readers.map(|(_, package)| (*package).to_owned())).collect()
 }
 
-/// Returns the name of the workspace member in this directory, if there is one.
+/// Returns the package name of the workspace member in `directory`, or `None` if the directory is not a
+/// member.
 fn member_name(directory: &Path) -> Option<String> {
     let manifest = fs::read_to_string(directory.join("Cargo.toml")).ok()?;
     if manifest.lines().any(|line| line == "[workspace]") {

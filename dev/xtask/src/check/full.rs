@@ -1,10 +1,13 @@
-//! The parts of `--full`. Each builds what it needs, and ends within an hour on two cores with empty caches.
+//! The slow test suite of `cargo xtask test --full`.
+//!
+//! The suite is split into parts. Each part builds what it needs, and takes less than an hour on two cores
+//! with empty caches.
 
 use anyhow::Result;
 use clap::ValueEnum;
 
 use super::{
-    PUSH, as_root, packages,
+    PUSH, as_root, cli_name, packages,
     tiers::{self, Tier},
     tools::Tools,
 };
@@ -14,7 +17,8 @@ use crate::{
     step::{Step, target_dir},
 };
 
-/// Scenarios that run in other clusters as well: each kind of room is created, used, changed and deleted.
+/// End-to-end scenarios that also run on other Kubernetes versions and IP families. They create, use, update
+/// and delete each kind of room.
 const IN_OTHER_CLUSTERS: [&str; 11] = [
     "operator_waits_for_the_crd",
     "operator_is_installed_by_helm",
@@ -33,98 +37,101 @@ const IN_OTHER_CLUSTERS: [&str; 11] = [
 pub(super) enum Part {
     /// The same as `cargo xtask test`, followed by `cargo xtask test --extended`.
     Everyday,
-    /// 2,000 seeds of the simulation, 500 of the model of rights, and every transcript in a stateful room of its own.
+    /// Run the simulation with 2,000 seeds, the permission model tests with 500 seeds, and each IRC
+    /// transcript test in its own stateful room.
     Seeds,
-    /// The bugs that the simulation must find.
+    /// Check that the simulation detects deliberately injected bugs.
     KnownBugs,
-    /// Links in comments, pushing images, and the development cluster's own test.
+    /// Check the links in doc comments, test the image push tool, and run the development cluster's
+    /// self-test.
     Tools,
-    /// All faults of Valkey as the store of a room.
+    /// Run all fault injection tests against a room that is stored in Valkey.
     Valkey,
-    /// All faults of PostgreSQL as the store of a room.
+    /// Run all fault injection tests against a room that is stored in PostgreSQL.
     Postgres,
-    /// All faults of JetStream as the store of a room.
+    /// Run all fault injection tests against a room that is stored in NATS JetStream.
     Jetstream,
-    /// Ten million messages in a node with 256 MiB, on Raft and in PostgreSQL, with backup and restore.
+    /// Test a history of ten million messages on a chat node with 256 MiB of memory. Covers Raft, PostgreSQL,
+    /// backup and restore.
     History,
-    /// In the newest Kubernetes: a room of one node, rooms that a team changes, and backups.
+    /// Test single-node rooms, changes to rooms by a team, and backups on the latest Kubernetes version.
     Rooms,
-    /// In the newest Kubernetes: rooms of several nodes are used, changed and broken.
+    /// Test the use, reconfiguration and failures of multi-node rooms on the latest Kubernetes version.
     MultiNode,
-    /// In the newest Kubernetes: a thousand rooms, other autoscalers, and a room that is larger than its volumes.
+    /// Test a thousand rooms, external autoscalers, and a room that outgrows its volumes on the latest
+    /// Kubernetes version.
     Scale,
-    /// In the newest Kubernetes: installations, upgrades and restores.
+    /// Test installations, upgrades and restores on the latest Kubernetes version.
     Installations,
-    /// In the newest Kubernetes: mistakes, outages and rollbacks to the last release that must delete nothing.
+    /// Test that administrator mistakes, outages and rollbacks to an earlier release delete no data. Uses the
+    /// latest Kubernetes version.
     BadWeek,
-    /// The most important scenarios in a prebuilt Kubernetes, with IPv4 and with IPv6 only.
+    /// Run the core end-to-end scenarios on prebuilt Kubernetes binaries, once with IPv4 and once with IPv6
+    /// only.
     Prebuilt,
-    /// The most important scenarios in the oldest Kubernetes.
+    /// Run the core end-to-end scenarios on the oldest supported Kubernetes version.
     Oldest,
 }
 
 impl Part {
-    fn name(&self) -> String {
-        self.to_possible_value().expect("no part is hidden").get_name().to_owned()
-    }
-
     pub(super) fn needs_root(&self) -> bool {
         !matches!(self, Self::Seeds | Self::KnownBugs)
     }
 }
 
-/// Runs them one after the other, since each keeps the processors busy.
-pub(super) fn run(parts: &Parts, chosen: &[Part]) -> Result<()> {
-    parts.expect_checks(chosen.iter().filter(|part| !matches!(part, Part::Everyday)).count());
+/// Runs the chosen parts of the slow test suite. They run sequentially, because each part saturates the CPUs.
+pub(super) fn run(runner: &Parts, chosen: &[Part]) -> Result<()> {
+    runner.expect_checks(chosen.iter().filter(|part| !matches!(part, Part::Everyday)).count());
     chosen.iter().try_for_each(|part| match part {
-        Part::Everyday => run_part(parts, *part),
-        _ => parts.run_check(&format!("cargo xtask test --full {}", part.name()), || run_part(parts, *part)),
+        Part::Everyday => run_part(runner, *part),
+        _ => runner
+            .run_check(&format!("cargo xtask test --full {}", cli_name(part)), || run_part(runner, *part)),
     })
 }
 
-fn run_part(parts: &Parts, part: Part) -> Result<()> {
+fn run_part(runner: &Parts, part: Part) -> Result<()> {
     match part {
         Part::Everyday => {
-            tiers::run(parts, &Tier::Standard).and_then(|()| tiers::run(parts, &Tier::Extended))
+            tiers::run(runner, &Tier::Standard).and_then(|()| tiers::run(runner, &Tier::Extended))
         }
-        Part::Seeds => seeds(parts),
-        Part::KnownBugs => known_bugs(parts),
-        Part::Tools => tools(parts),
-        // The other parts would compile for minutes, and then run nothing.
-        _ if !as_root::is_there_for(parts, &format!("--full {}", part.name())) => Ok(()),
-        Part::Valkey => store_faults(parts, "valkey"),
-        Part::Postgres => store_faults(parts, "postgres"),
-        Part::Jetstream => store_faults(parts, "jetstream"),
-        Part::History => history(parts),
-        Part::Rooms => in_newest_cluster(parts, "rooms", &[]),
-        Part::MultiNode => in_newest_cluster(parts, "multi-node", &[]),
-        Part::Scale => in_newest_cluster(parts, "scale", &[]),
-        Part::Installations => in_newest_cluster(parts, "installations", &[]),
+        Part::Seeds => seeds(runner),
+        Part::KnownBugs => known_bugs(runner),
+        Part::Tools => tools(runner),
+        // The remaining parts need root. Without root, skip them before spending minutes on compilation.
+        _ if !as_root::is_there_for(runner, &format!("--full {}", cli_name(&part))) => Ok(()),
+        Part::Valkey => store_faults(runner, "valkey"),
+        Part::Postgres => store_faults(runner, "postgres"),
+        Part::Jetstream => store_faults(runner, "jetstream"),
+        Part::History => history(runner),
+        Part::Rooms => in_newest_cluster(runner, "rooms", &[]),
+        Part::MultiNode => in_newest_cluster(runner, "multi-node", &[]),
+        Part::Scale => in_newest_cluster(runner, "scale", &[]),
+        Part::Installations => in_newest_cluster(runner, "installations", &[]),
         Part::BadWeek => {
-            let sources = parts.run("the operator of the last release", LONG, build::last_release)?;
-            in_newest_cluster(parts, "bad-week", &["--last-release", &sources.to_string_lossy()])
+            let sources = runner.run("the operator of the last release", LONG, build::last_release)?;
+            in_newest_cluster(runner, "bad-week", &["--last-release", &sources.to_string_lossy()])
         }
-        Part::Prebuilt => in_other_clusters(parts, &[["--kubernetes", "prebuilt"], ["--ip-family", "ipv6"]]),
-        Part::Oldest => in_other_clusters(parts, &[["--kubernetes", "oldest"]]),
+        Part::Prebuilt => in_other_clusters(runner, &[["--kubernetes", "prebuilt"], ["--ip-family", "ipv6"]]),
+        Part::Oldest => in_other_clusters(runner, &[["--kubernetes", "oldest"]]),
     }
 }
 
-/// Installs the system packages, builds `devcluster` and these programs, and gets the tools.
-fn prepare(parts: &Parts, programs: &[&str]) -> Result<Tools> {
-    parts.run("system packages, and the programs for the tests", LONG, || {
-        packages::install(parts, true)?;
-        build::debug(&[&["devcluster"], programs].concat())
+/// Installs the system packages and test tools, and builds `devcluster` and the given `binaries`.
+fn prepare(runner: &Parts, binaries: &[&str]) -> Result<Tools> {
+    runner.run("system packages and test binaries", LONG, || {
+        packages::install(runner, true)?;
+        build::debug(&[&["devcluster"], binaries].concat())
     })?;
-    Tools::get(parts)?.with_nats_server(parts)
+    Tools::get(runner)?.with_nats_server(runner)
 }
 
-fn seeds(parts: &Parts) -> Result<()> {
-    let tools = prepare(parts, &[])?;
-    parts.run("more seeds and transcripts", LONG, || {
+fn seeds(runner: &Parts) -> Result<()> {
+    let tools = prepare(runner, &[])?;
+    runner.run("more seeds and transcripts", LONG, || {
         let tests = "test(/^seeds::/) | test(/^rights::/) | binary(server) & test(/^transcripts::/)";
         tools
             .nextest()?
-            .args(["--filterset", &packages::without_missing_packages(parts, tests)])
+            .args(["--filterset", &packages::without_missing_packages(runner, tests)])
             .args(["--workspace", "--profile", "long"])
             .env("SIMULATION_SEEDS", "2000")
             .env("RIGHTS_SEEDS", "500")
@@ -133,68 +140,70 @@ fn seeds(parts: &Parts) -> Result<()> {
     })
 }
 
-fn known_bugs(parts: &Parts) -> Result<()> {
-    let tools = prepare(parts, &[])?;
-    parts.run("bugs that the simulation must find", LONG, || {
+fn known_bugs(runner: &Parts) -> Result<()> {
+    let tools = prepare(runner, &[])?;
+    runner.run("bugs that the simulation must find", LONG, || {
         tools
             .nextest()?
             .args(["--package", "chat-simulation", "--features", "mutations", "--profile", "long"])
-            // With openraft's checks of its own state, which everyday builds leave out.
+            // Enable openraft's internal state validation, which regular builds disable.
             .args(["--config", "profile.dev.package.validit.debug-assertions=true"])
             .run()
     })
 }
 
-fn tools(parts: &Parts) -> Result<()> {
-    let tools = prepare(parts, &[])?;
-    // Not among the everyday tests: it checks all libraries once more, in another form.
-    parts.run("links in comments", LONG, || {
+fn tools(runner: &Parts) -> Result<()> {
+    let tools = prepare(runner, &[])?;
+    // Not part of the regular tests, because rustdoc has to check all dependencies again.
+    runner.run("links in comments", LONG, || {
         let document = ["doc", "--workspace", "--no-deps", "--document-private-items", "--quiet"];
         let flags = "--cfg tokio_unstable --allow warnings --deny rustdoc::broken_intra_doc_links";
         Step::cargo().args(document).env("RUSTDOCFLAGS", flags).run()
     })?;
-    parts.run("pushing images to a registry", LONG, || {
+    runner.run("pushing images to a registry", LONG, || {
         let push = tools.nextest()?.args(["--locked", "--manifest-path", PUSH]);
         push.args(["--target-dir".into(), target_dir().join("push")]).run()
     })?;
-    as_root::self_test(parts)
+    as_root::self_test(runner)
 }
 
-fn store_faults(parts: &Parts, store: &str) -> Result<()> {
-    as_root::store_faults(parts, &prepare(parts, &["bench", "chat-node"])?, store)
+fn store_faults(runner: &Parts, store: &str) -> Result<()> {
+    as_root::store_faults(runner, &prepare(runner, &["bench", "chat-node"])?, store)
 }
 
-fn history(parts: &Parts) -> Result<()> {
-    let bench = parts.run("system packages, and the programs as they are shipped", LONG, || {
-        packages::install(parts, true)?;
+fn history(runner: &Parts) -> Result<()> {
+    let bench = runner.run("system packages and release binaries", LONG, || {
+        packages::install(runner, true)?;
         Programs::release()?;
         build::bench()
     })?;
-    as_root::long_history(parts, &bench)
+    as_root::test_long_history(runner, &bench)
 }
 
-fn in_newest_cluster(parts: &Parts, stage: &str, more: &[&str]) -> Result<()> {
-    let (tools, programs) = prepare_cluster(parts)?;
+fn in_newest_cluster(runner: &Parts, stage: &str, extra_args: &[&str]) -> Result<()> {
+    let (tools, binaries) = prepare_cluster(runner)?;
     let title = format!("the scenarios of the stage `{stage}` in the newest Kubernetes");
     as_root::scenarios(
-        parts,
+        runner,
         &title,
         &tools,
-        &programs,
-        &[&["--full", "--kubernetes", "newest", "--stage", stage], more].concat(),
+        &binaries,
+        &[&["--full", "--kubernetes", "newest", "--stage", stage], extra_args].concat(),
     )
 }
 
-fn in_other_clusters(parts: &Parts, clusters: &[[&str; 2]]) -> Result<()> {
-    let (tools, programs) = prepare_cluster(parts)?;
+fn in_other_clusters(runner: &Parts, clusters: &[[&str; 2]]) -> Result<()> {
+    let (tools, binaries) = prepare_cluster(runner)?;
     clusters.iter().try_for_each(|cluster| {
-        let title = format!("the most important scenarios with {}", cluster.join(" "));
+        let title = format!("the core scenarios with {}", cluster.join(" "));
         let scenarios = IN_OTHER_CLUSTERS.iter().flat_map(|name| ["--scenario", name]);
         let arguments: Vec<_> = cluster.iter().copied().chain(scenarios).collect();
-        as_root::scenarios(parts, &title, &tools, &programs, &arguments)
+        as_root::scenarios(runner, &title, &tools, &binaries, &arguments)
     })
 }
 
-fn prepare_cluster(parts: &Parts) -> Result<(Tools, Programs)> {
-    Ok((prepare(parts, &["e2e"])?, parts.run("the programs as they are shipped", LONG, Programs::release)?))
+fn prepare_cluster(runner: &Parts) -> Result<(Tools, Programs)> {
+    let tools = prepare(runner, &["e2e"])?;
+    let binaries = runner.run("release binaries", LONG, Programs::release)?;
+    Ok((tools, binaries))
 }

@@ -1,4 +1,5 @@
-//! System packages of the tests. Without root they cannot be installed, and the tests that need one are left out.
+//! System packages that the tests need. If a package is missing and root is unavailable, the tests that need
+//! it are skipped.
 
 use std::time::Duration;
 
@@ -7,131 +8,164 @@ use host::root;
 
 use crate::{
     parts::Parts,
-    requirements::{self, FOR_FULL, GO, NEEDED},
+    requirements::{self, FOR_FULL_TESTS, FOR_TESTS, GO},
     step::Step,
 };
 
 pub(super) const JAVASCRIPT: &[&str] = &["nodejs", "npm"];
 pub(super) const PYTHON: &[&str] = &["flake8", "mypy"];
 
-/// Packages, the tests in Rust that need all of them, and these tests as a filterset of cargo-nextest.
-const RUST_TESTS: [(&[&str], &str, &str); 7] = [
-    (
-        &["procps", "redis-tools"],
-        "tests of chat node processes and of Valkey",
-        "binary(server) | package(chat-valkey) & kind(test)",
-    ),
-    (
-        &["postgresql"],
-        "tests of PostgreSQL",
-        "package(chat-postgres) & kind(test) | binary(server) & test(/postgres/)",
-    ),
-    (
-        &[GO.1],
-        "tests of JetStream",
-        "package(chat-jetstream) & kind(test) | binary(server) & test(/jetstream/)",
-    ),
-    (&["pgbouncer"], "tests of PgBouncer", "package(chat-postgres) & test(/^pooler::/)"),
-    (&["openssl"], "tests of TLS to PostgreSQL", "package(chat-postgres) & kind(test) & test(/^tls::/)"),
-    (
-        &["irssi", "weechat-headless", "weechat-plugins", "python3-irc"],
-        "tests with IRC clients",
-        "binary(server) & test(/^programs::/)",
-    ),
-    (&["busybox-static"], "tests of images", "package(devcluster) & test(/^images::/)"),
+/// A group of Rust tests that need certain system packages.
+struct TestGroup {
+    packages: &'static [&'static str],
+    /// Description that is shown in the summary if the tests are skipped.
+    description: &'static str,
+    /// The cargo-nextest filterset that selects the tests.
+    filterset: &'static str,
+}
+
+const RUST_TEST_GROUPS: [TestGroup; 7] = [
+    TestGroup {
+        packages: &["procps", "redis-tools"],
+        description: "tests of chat node processes and of Valkey",
+        filterset: "binary(server) | package(chat-valkey) & kind(test)",
+    },
+    TestGroup {
+        packages: &["postgresql"],
+        description: "tests of PostgreSQL",
+        filterset: "package(chat-postgres) & kind(test) | binary(server) & test(/postgres/)",
+    },
+    TestGroup {
+        packages: &[GO.package],
+        description: "tests of JetStream",
+        filterset: "package(chat-jetstream) & kind(test) | binary(server) & test(/jetstream/)",
+    },
+    TestGroup {
+        packages: &["pgbouncer"],
+        description: "tests of PgBouncer",
+        filterset: "package(chat-postgres) & test(/^pooler::/)",
+    },
+    TestGroup {
+        packages: &["openssl"],
+        description: "tests of TLS to PostgreSQL",
+        filterset: "package(chat-postgres) & kind(test) & test(/^tls::/)",
+    },
+    TestGroup {
+        packages: &["irssi", "weechat-headless", "weechat-plugins", "python3-irc"],
+        description: "tests with IRC clients",
+        filterset: "binary(server) & test(/^programs::/)",
+    },
+    TestGroup {
+        packages: &["busybox-static"],
+        description: "tests of images",
+        filterset: "package(devcluster) & test(/^images::/)",
+    },
 ];
 
 const FULL_DISK_TESTS: &str = "binary(server) & test(/^disk::/)";
 const MEMORY_LIMIT_TESTS: &str = "binary(server) & test(/^memory::/)";
 
-/// Asks for root if a package is missing, before other output can hide the question.
+/// Prompts for the sudo password if a package must be installed, before other output can hide the prompt.
 pub(super) fn ask_for_root(full: bool) {
     let missing = missing(full);
     if !missing.is_empty() {
-        // `install` reports a refusal.
+        // `install` reports the error if root is unavailable.
         drop(root::obtain(&format!("to install {}", missing.join(" "))));
     }
 }
 
-/// Installs the missing packages, or notes the command that does.
-pub(super) fn install(parts: &Parts, full: bool) -> Result<()> {
+/// Installs the missing system packages. If root is unavailable, adds the installation command to the summary
+/// instead.
+pub(super) fn install(runner: &Parts, full: bool) -> Result<()> {
     let missing = missing(full).join(" ");
     if missing.is_empty() {
         return Ok(());
     }
-    let Err(refusal) = root::obtain("for this") else { return requirements::ensure(full) };
+    let Err(error) = root::obtain("for this") else { return requirements::ensure(full) };
     let remedy =
-        format!("{refusal}. Ask an administrator for: apt-get install --no-install-recommends {missing}");
-    parts.leave_out("installing packages", &remedy);
+        format!("{error}. Ask an administrator to run: apt-get install --no-install-recommends {missing}");
+    runner.leave_out("installing packages", &remedy);
     Ok(())
 }
 
-/// Whether these packages are there. If not, notes that `tests` are left out.
-pub(super) fn are_there_for(parts: &Parts, tests: &str, packages: &[&str]) -> bool {
+/// Returns whether `packages` are installed, or can be installed because root is available. If not, records
+/// `tests` as skipped.
+pub(super) fn are_there_for(runner: &Parts, tests: &str, packages: &[&str]) -> bool {
     let mut missing = missing(true);
-    // With root, `devcluster` gets Go, which it may keep outside of PATH.
+    // With root, `devcluster` installs Go on demand, possibly outside `PATH`.
     missing.retain(|package| packages.contains(package) && !root::is_granted());
     if !missing.is_empty() {
-        parts.leave_out(tests, &format!("missing packages: {}", missing.join(" ")));
+        runner.leave_out(tests, &format!("missing packages: {}", missing.join(" ")));
     }
     missing.is_empty()
 }
 
-/// Runs a part if these packages are there.
+/// Runs a test step that needs `packages`, or records it as skipped if a package is unavailable.
 pub(super) fn run_with(
     packages: &[&str],
-    parts: &Parts,
+    runner: &Parts,
     title: &str,
-    limit: Duration,
-    part: impl FnOnce() -> Result<()>,
+    timeout: Duration,
+    step: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
-    if are_there_for(parts, title, packages) { parts.run(title, limit, part) } else { Ok(()) }
+    if are_there_for(runner, title, packages) { runner.run(title, timeout, step) } else { Ok(()) }
 }
 
-/// Removes the Rust tests whose packages are missing from a filterset of cargo-nextest, and notes them as left out.
-pub(super) fn without_missing_packages(parts: &Parts, filterset: &str) -> String {
-    let impossible = RUST_TESTS.iter().filter(|(packages, tests, _)| !are_there_for(parts, tests, packages));
-    impossible.fold(format!("({filterset})"), |set, (.., tests)| format!("{set} - ({tests})"))
+/// Returns the cargo-nextest `filterset` without the tests whose system packages are missing. Records those
+/// tests as skipped.
+pub(super) fn without_missing_packages(runner: &Parts, filterset: &str) -> String {
+    let mut remaining = format!("({filterset})");
+    for group in &RUST_TEST_GROUPS {
+        if !are_there_for(runner, group.description, group.packages) {
+            remaining = format!("{remaining} - ({})", group.filterset);
+        }
+    }
+    remaining
 }
 
-/// Removes the Rust tests for which this user lacks privileges from a filterset, and notes them as left out.
-pub(super) fn without_missing_privileges(parts: &Parts, filterset: &str) -> String {
-    let privileged = [(FULL_DISK_TESTS, may_mount(parts)), (MEMORY_LIMIT_TESTS, may_limit_memory(parts))];
+/// Returns the cargo-nextest `filterset` without the tests that need privileges this user does not have.
+/// Records those tests as skipped.
+pub(super) fn without_missing_privileges(runner: &Parts, filterset: &str) -> String {
+    let privileged = [(FULL_DISK_TESTS, may_mount(runner)), (MEMORY_LIMIT_TESTS, may_limit_memory(runner))];
     let impossible = privileged.into_iter().filter(|(_, is_permitted)| !is_permitted);
     impossible.fold(format!("({filterset})"), |set, (tests, _)| format!("{set} - ({tests})"))
 }
 
-/// Whether a test can mount a small disk in a namespace of its own. If not, notes that those tests are left out.
-fn may_mount(parts: &Parts) -> bool {
+/// Returns whether tests can create a mount namespace. If not, records the full-disk tests as skipped.
+fn may_mount(runner: &Parts) -> bool {
     let flags: &[&str] = if root::is_root() { &["--mount"] } else { &["--map-root-user", "--mount"] };
     let may_mount = Step::new("unshare").args(flags).args(["true"]).output().is_ok();
     if !may_mount {
-        parts.leave_out("tests of a full disk", "they mount one. Allow unprivileged user namespaces");
+        runner.leave_out(
+            "tests of a full disk",
+            "they mount a file system. Allow unprivileged user namespaces",
+        );
     }
     may_mount
 }
 
-/// Whether a test can create a cgroup. If not, notes that those tests are left out.
-fn may_limit_memory(parts: &Parts) -> bool {
+/// Returns whether tests can create a memory cgroup. If not, records the memory limit tests as skipped.
+fn may_limit_memory(runner: &Parts) -> bool {
     let script = "cd /sys/fs/cgroup && { test -w memory || { test -w . && grep -qw memory cgroup.subtree_control; }; }";
     let may_limit = root::is_root() && Step::new("sh").args(["-c", script]).output().is_ok();
     if !may_limit {
-        parts.leave_out("tests of a memory limit", "they create a cgroup. Run the tests as root");
+        runner.leave_out("tests of a memory limit", "they create a cgroup. Run the tests as root");
     }
     may_limit
 }
 
-/// The package with the server of a store, or with its compiler.
+/// Returns the Debian package that provides the server for `store`. For JetStream this is Go, which compiles
+/// the server.
 pub(super) fn of_store(store: &str) -> &'static str {
     match store {
         "valkey" => "redis-tools",
         "postgres" => "postgresql",
-        _ => GO.1,
+        _ => GO.package,
     }
 }
 
 fn missing(full: bool) -> Vec<&'static str> {
-    requirements::missing(&[&NEEDED[..], &[GO], if full { &FOR_FULL } else { &[] }].concat())
+    requirements::missing(&[&FOR_TESTS[..], &[GO], if full { &FOR_FULL_TESTS } else { &[] }].concat())
 }
 
 #[cfg(test)]
@@ -140,14 +174,14 @@ mod tests {
 
     #[test]
     fn every_package_says_which_tests_need_it() {
-        let named = RUST_TESTS
+        let named = RUST_TEST_GROUPS
             .iter()
-            .flat_map(|(packages, ..)| *packages)
+            .flat_map(|group| group.packages)
             .chain(JAVASCRIPT)
             .chain(PYTHON)
             .chain(&["chromium"]);
         let mut named: Vec<_> = named.copied().collect();
-        let mut needed: Vec<_> = NEEDED.iter().chain(&[GO]).map(|(_, package)| *package).collect();
+        let mut needed: Vec<_> = FOR_TESTS.iter().chain(&[GO]).map(|required| required.package).collect();
         named.sort_unstable();
         needed.sort_unstable();
         assert_eq!(named, needed);

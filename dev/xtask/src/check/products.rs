@@ -1,4 +1,4 @@
-//! Checks that run the built binaries, or the charts.
+//! Checks that run the built binaries or test the Helm charts.
 
 use std::{
     ffi::OsStr,
@@ -17,41 +17,43 @@ use crate::{
     step::{Step, target_dir},
 };
 
-pub(super) fn generated_files(parts: &Parts) -> Result<()> {
-    parts.run("generated files", SHORT, || run_generate(true))
+pub(super) fn generated_files(runner: &Parts) -> Result<()> {
+    runner.run("generated files", SHORT, || run_generate(true))
 }
 
-pub(super) fn charts(parts: &Parts, tools: &Tools) -> Result<()> {
-    packages::run_with(&[GO.1], parts, "charts", LONG, || {
+pub(super) fn charts(runner: &Parts, tools: &Tools) -> Result<()> {
+    packages::run_with(&[GO.package], runner, "charts", LONG, || {
         tools.with_go()?.add_to(Step::new("charts/testing/run"))?.run()
     })
 }
 
-/// Runs the scenarios of the web client that these arguments of the runner select.
-pub(super) fn browser(parts: &Parts, selection: &[&str]) -> Result<()> {
+/// Runs the web client's browser tests. `selection_args` are passed to the test script to select the
+/// scenarios.
+pub(super) fn browser(runner: &Parts, selection_args: &[&str]) -> Result<()> {
     let needed = [packages::JAVASCRIPT, &["chromium"]].concat();
-    packages::run_with(&needed, parts, "the web client in a browser", LONG, || {
+    packages::run_with(&needed, runner, "the web client in a browser", LONG, || {
         sources::install_npm_packages("dev/e2e/page")?;
-        let runner = Step::new("node").args(["dev/e2e/page/run.mjs", "--chat-node"]);
-        let runner = runner.args([build::program("chat-node")]).args(selection);
-        with_list_of_failures("browser", |file| runner.args(["--failures".as_ref(), file.as_os_str()]).run())
+        let script = Step::new("node").args(["dev/e2e/page/run.mjs", "--chat-node"]);
+        let script = script.args([build::program("chat-node")]).args(selection_args);
+        with_list_of_failures("browser", |file| script.args(["--failures".as_ref(), file.as_os_str()]).run())
     })
 }
 
-/// Runs the scenarios in a cluster that these arguments of the runner select.
-pub(super) fn cluster(parts: &Parts, tools: &Tools, selection: &[&str]) -> Result<()> {
-    as_root::run(parts, "end-to-end tests in a cluster", LONG, || {
+/// Runs the end-to-end tests in a cluster. `selection_args` are passed to the `e2e` binary to select the
+/// scenarios.
+pub(super) fn cluster(runner: &Parts, tools: &Tools, selection_args: &[&str]) -> Result<()> {
+    as_root::run(runner, "end-to-end tests in a cluster", LONG, || {
         with_list_of_failures("cluster", |file| {
-            let mut arguments: Vec<_> = selection.iter().map(OsStr::new).collect();
+            let mut arguments: Vec<_> = selection_args.iter().map(OsStr::new).collect();
             arguments.extend(["--failures".as_ref(), file.as_os_str()]);
             as_root::end_to_end(tools, &Programs::debug(), &arguments)
         })
     })
 }
 
-pub(super) fn experiment(parts: &Parts) -> Result<()> {
+pub(super) fn experiment(runner: &Parts) -> Result<()> {
     let needed = [packages::PYTHON, &["redis-tools"]].concat();
-    packages::run_with(&needed, parts, "an autoscaling experiment", SHORT, || {
+    packages::run_with(&needed, runner, "an autoscaling experiment", SHORT, || {
         Step::new(build::program("chatctl"))
             .args(["experiment", "run", "operator/chatctl/tests/short.yaml", "--out"])
             .args([target_dir().join("experiment")])
@@ -59,13 +61,13 @@ pub(super) fn experiment(parts: &Parts) -> Result<()> {
     })
 }
 
-pub(super) fn store_faults(parts: &Parts, tools: &Tools) -> Result<()> {
+pub(super) fn store_faults(runner: &Parts, tools: &Tools) -> Result<()> {
     for store in faults::STORES {
         let round = || tools.add_to(faults::round(store, false))?.run();
         packages::run_with(
             &[packages::of_store(store)],
-            parts,
-            &format!("faults of the store {store}"),
+            runner,
+            &format!("fault injection tests for {store}"),
             SHORT,
             round,
         )?;
@@ -73,10 +75,12 @@ pub(super) fn store_faults(parts: &Parts, tools: &Tools) -> Result<()> {
     Ok(())
 }
 
-/// Calls `run` with the path of an empty file, into which a runner writes the names of its failed tests, one on each
-/// line. Adds these names to the error.
-fn with_list_of_failures(runner: &str, run: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
-    let file = path::absolute(target_dir().join(format!("failed-{runner}-tests.txt")))?;
+/// Calls `run` and attaches the names of the failed tests to its error.
+///
+/// `run` receives the path of an empty file. The test suite must write one failed test name per line to that
+/// file.
+fn with_list_of_failures(suite: &str, run: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+    let file = path::absolute(target_dir().join(format!("failed-{suite}-tests.txt")))?;
     fs::write(&file, "").with_context(|| format!("cannot write {}", file.display()))?;
     run(&file).map_err(|error| {
         let names = fs::read_to_string(&file).unwrap_or_default();

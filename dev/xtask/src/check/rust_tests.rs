@@ -1,7 +1,7 @@
 //! Selects the Rust tests of each tier, and runs them with cargo-nextest.
 //!
-//! The selections are [filtersets](https://nexte.st/docs/filtersets/). `.config/nextest.toml` has the time limits, and
-//! reserves cores for the tests that compute heavily.
+//! The selections are [filtersets](https://nexte.st/docs/filtersets/). `.config/nextest.toml` sets the
+//! timeouts, and reserves cores for CPU-intensive tests.
 
 use std::{collections::BTreeSet, fs, thread};
 
@@ -13,12 +13,13 @@ use crate::{
     step::Step,
 };
 
-/// Tests that start real chat nodes or stores.
+/// The cargo-nextest filterset for tests that start real chat node or store processes.
 const REAL_PROCESSES: &str = "binary_id(chat-node::server) | binary(store) | binary_id(bench::bench)";
 
-/// Name prefixes of the `chat-node::server` tests in the standard tier. They cover every listener, failover in both
-/// modes, backups, and compatibility with releases. JetStream is left to the extended tier, because its server has to be
-/// compiled.
+/// Name prefixes of the `chat-node::server` tests that a plain `cargo xtask test` runs.
+///
+/// They cover every listener, failover of stateful and stateless rooms, backups, and compatibility with
+/// earlier releases. The JetStream tests run only with `--extended`, because nats-server has to be compiled.
 const STANDARD_REAL_PROCESSES: [&str; 22] = [
     "accounts::",
     "admin::",
@@ -44,27 +45,30 @@ const STANDARD_REAL_PROCESSES: [&str; 22] = [
     "websocket::",
 ];
 
-/// Tests without real processes that take too long for `--changed`.
+/// The cargo-nextest filterset for in-process tests that are too slow for `--changed`.
 const SLOW: &str = "test(/^seeds::/) | package(operator) & test(/::histories::|history_converges/)";
 
-/// Tests of the repository's rules, such as those of paths in module comments. Any change may break them.
+/// The cargo-nextest filterset for tests of repository conventions, such as valid paths in module comments.
+/// Any change can break these tests.
 const REPOSITORY_RULES: &str = "package(xtask) & test(/^check::tests::(layout|map)::/)";
 
-/// cargo-nextest runs this many tests for each core, since most tests of real nodes wait longer than they compute.
-/// `threads-required` in `.config/nextest.toml` uses the same number to reserve a core.
+/// Number of tests to run concurrently per CPU core. Most tests with real chat nodes spend more time waiting
+/// than computing.
+///
+/// `threads-required` in `.config/nextest.toml` uses the same number to reserve a whole core.
 const TEST_SLOTS_PER_CORE: usize = 4;
 
-/// The report that `.config/nextest.toml` asks for.
+/// Path of the JUnit report that `.config/nextest.toml` enables.
 const JUNIT_REPORT: &str = "target/nextest/default/junit.xml";
 
 /// A selection of the workspace's tests.
 pub(super) enum RustTests {
-    /// The fast tests of these packages, and of the packages that depend on them.
+    /// The fast tests of the given packages and their reverse dependencies.
     Fast(BTreeSet<String>),
     Standard,
     /// All tests that are not in [`Self::Standard`].
     Extended,
-    /// The tests whose names contain any of these texts, or all tests if there is none.
+    /// The tests whose names contain any of the given strings. An empty list selects all tests.
     Named(Vec<String>),
 }
 
@@ -88,16 +92,16 @@ impl RustTests {
     }
 }
 
-pub(super) fn run(parts: &Parts, tools: &Tools, tests: &RustTests) -> Result<()> {
-    parts.run("Rust tests", LONG, || {
+pub(super) fn run(runner: &Parts, tools: &Tools, tests: &RustTests) -> Result<()> {
+    runner.run("Rust tests", LONG, || {
         let slots = thread::available_parallelism()?.get() * TEST_SLOTS_PER_CORE;
         let nextest = tools.nextest()?.args(["--workspace", "--test-threads", &slots.to_string()]);
-        let mut filterset = packages::without_missing_packages(parts, &tests.filterset());
+        let mut filterset = packages::without_missing_packages(runner, &tests.filterset());
         if matches!(tests, RustTests::Extended | RustTests::Named(_)) {
-            filterset = packages::without_missing_privileges(parts, &filterset);
+            filterset = packages::without_missing_privileges(runner, &filterset);
         }
         let nextest = nextest.args(["--filterset", &filterset]);
-        // A report of an earlier run would name the wrong tests.
+        // Remove the previous run's report, so that its failures are not attributed to this run.
         drop(fs::remove_file(JUNIT_REPORT));
         let outcome = nextest.env("SIMULATION_SEEDS", "200").args(["--"]).args(tools.skipped_tests()).run();
         outcome.map_err(|error| {
@@ -106,11 +110,9 @@ pub(super) fn run(parts: &Parts, tools: &Tools, tests: &RustTests) -> Result<()>
     })
 }
 
-/// Runs the examples in doc comments, which cargo-nextest does not support.
-pub(super) fn run_doc_tests(parts: &Parts) -> Result<()> {
-    parts.run("examples in comments", SHORT, || {
-        Step::cargo().args(["test", "--workspace", "--doc", "--quiet"]).run()
-    })
+/// Runs the doctests with `cargo test`, because cargo-nextest does not support them.
+pub(super) fn run_doc_tests(runner: &Parts) -> Result<()> {
+    runner.run("doctests", SHORT, || Step::cargo().args(["test", "--workspace", "--doc", "--quiet"]).run())
 }
 
 /// Returns the names of the tests that failed or timed out, from a JUnit report.

@@ -20,16 +20,18 @@ const TITLE: &str = "the documentation site";
 const TABLE_OF_CONTENTS: &str = "docs/SUMMARY.md";
 const SETTINGS: &str = "docs/book.toml";
 
-/// Directories that are copied whole, so that pages can link to any file in them.
+/// Directories that are copied into the site in full, so that pages can link to any file in them.
 const LINKED_DIRECTORIES: [&str; 2] = ["docs", "manifests"];
 
-/// Builds the site and fails if a link within it is broken. Returns the path of the start page, or `None` if
-/// a tool cannot be installed. `devcluster` installs the tools, so it must be built first.
-pub(super) fn build(parts: &Parts) -> Result<Option<PathBuf>> {
-    parts.run(TITLE, SHORT, || {
-        let Some(mdbook) = MDBOOK.get_for(parts, TITLE)? else { return Ok(None) };
-        let Some(mermaid) = MDBOOK_MERMAID.get_for(parts, TITLE)? else { return Ok(None) };
-        let Some(lychee) = LYCHEE.get_for(parts, TITLE)? else { return Ok(None) };
+/// Builds the documentation site, and fails if an internal link is broken.
+///
+/// Returns the path of the start page, or `None` if a required tool cannot be installed. `devcluster`
+/// installs the tools, so it must be built first.
+pub(super) fn build(runner: &Parts) -> Result<Option<PathBuf>> {
+    runner.run(TITLE, SHORT, || {
+        let Some(mdbook) = MDBOOK.get_for(runner, TITLE)? else { return Ok(None) };
+        let Some(mermaid) = MDBOOK_MERMAID.get_for(runner, TITLE)? else { return Ok(None) };
+        let Some(lychee) = LYCHEE.get_for(runner, TITLE)? else { return Ok(None) };
 
         let book = path::absolute(target_dir().join("site"))?;
         copy_sources(&book)?;
@@ -52,8 +54,8 @@ pub(super) fn build(parts: &Parts) -> Result<Option<PathBuf>> {
     })
 }
 
-/// Replaces the directory `book` with the input of mdBook. Fails if a page in `docs/` is missing from the table of
-/// contents.
+/// Recreates the directory `book` and copies mdBook's input files into it. Fails if a page in `docs/` is
+/// missing from the table of contents.
 fn copy_sources(book: &Path) -> Result<()> {
     if book.exists() {
         fs::remove_dir_all(book).with_context(|| format!("cannot remove {}", book.display()))?;

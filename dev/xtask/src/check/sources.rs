@@ -1,4 +1,4 @@
-//! Checks of the sources: formatting, lints, and the unit tests in JavaScript. They need no binary of the product.
+//! Checks that need no product binary: formatting, lints and the JavaScript unit tests.
 
 use std::{fs, path::PathBuf};
 
@@ -10,54 +10,55 @@ use crate::{
     step::Step,
 };
 
-/// The checks of JavaScript, with their npm packages.
+/// Directory of the npm project that lints and type-checks the JavaScript code.
 const JAVASCRIPT: &str = "dev/javascript";
 
-/// Folders with tests for `node --test`.
+/// Directories that contain the JavaScript unit tests for `node --test`.
 const NODE_TESTS: [&str; 2] = ["chat-node/web/tests", "dev/javascript/tests"];
 
 const PYTHON_SOURCES: &str = "manifests/experiments";
 const PYTHON_TESTS: &str = "chat-node/tests";
 
-pub(super) fn formatting(parts: &Parts) -> Result<()> {
-    parts.run("formatting", SHORT, || Step::cargo().args(["fmt", "--all", "--check"]).run())?;
-    // The program that pushes images has a lock file of its own, which names versions of this workspace.
-    parts.run("a lock file", SHORT, || {
+pub(super) fn formatting(runner: &Parts) -> Result<()> {
+    runner.run("formatting", SHORT, || Step::cargo().args(["fmt", "--all", "--check"]).run())?;
+    // The image push tool has its own lock file, which includes the versions of this workspace's crates.
+    runner.run("the push tool's lock file", SHORT, || {
         Step::cargo().args(["update", "--workspace", "--locked", "--quiet", "--manifest-path", PUSH]).run()
     })
 }
 
-pub(super) fn clippy(parts: &Parts) -> Result<()> {
-    parts.run("Clippy", LONG, || {
+pub(super) fn clippy(runner: &Parts) -> Result<()> {
+    runner.run("Clippy", LONG, || {
         Step::cargo()
             .args(["clippy", "--workspace", "--lib", "--bins", "--tests", "--", "--deny", "warnings"])
             .run()
     })
 }
 
-pub(super) fn javascript(parts: &Parts) -> Result<()> {
-    packages::run_with(packages::JAVASCRIPT, parts, "lints and types of JavaScript", SHORT, || {
+pub(super) fn javascript(runner: &Parts) -> Result<()> {
+    packages::run_with(packages::JAVASCRIPT, runner, "lints and types of JavaScript", SHORT, || {
         install_npm_packages(JAVASCRIPT)?;
         Step::new("node").args([format!("{JAVASCRIPT}/check.mjs")]).run()
     })?;
-    packages::run_with(packages::JAVASCRIPT, parts, "unit tests in JavaScript", SHORT, || {
+    packages::run_with(packages::JAVASCRIPT, runner, "unit tests in JavaScript", SHORT, || {
         let limit = format!("--import=./{JAVASCRIPT}/time-limit.mjs");
         Step::new("node").args([&limit, "--test"]).args(node_tests()?).run()
     })
 }
 
-pub(super) fn python(parts: &Parts) -> Result<()> {
-    packages::run_with(packages::PYTHON, parts, "lints and types of Python", SHORT, || {
+pub(super) fn python(runner: &Parts) -> Result<()> {
+    packages::run_with(packages::PYTHON, runner, "lints and types of Python", SHORT, || {
         Step::new("flake8").args(["--max-line-length=120", PYTHON_SOURCES, PYTHON_TESTS]).run()?;
         Step::new("mypy").args(["--strict", "--cache-dir=/dev/null", PYTHON_SOURCES]).run()
     })
 }
 
-/// Node 18 accepts no pattern, and Node 22 no folder.
+/// Lists the JavaScript test files. They are passed individually because Node.js 18 accepts no glob and
+/// Node.js 22 accepts no directory.
 fn node_tests() -> Result<Vec<PathBuf>> {
     let mut tests = Vec::new();
-    for folder in NODE_TESTS {
-        for file in fs::read_dir(folder).with_context(|| format!("cannot list {folder}"))? {
+    for directory in NODE_TESTS {
+        for file in fs::read_dir(directory).with_context(|| format!("cannot list {directory}"))? {
             tests.push(file?.path());
         }
     }
@@ -65,26 +66,29 @@ fn node_tests() -> Result<Vec<PathBuf>> {
     Ok(tests)
 }
 
-pub(super) fn install_npm_packages(folder: &str) -> Result<()> {
-    Step::new("npm").args(["ci", "--prefix", folder, "--prefer-offline", "--no-audit", "--no-fund"]).run()
+pub(super) fn install_npm_packages(directory: &str) -> Result<()> {
+    Step::new("npm").args(["ci", "--prefix", directory, "--prefer-offline", "--no-audit", "--no-fund"]).run()
 }
 
-/// Advisories need a network, and change while the code does not: the workflow `test` checks them.
-pub(super) fn dependencies(parts: &Parts) -> Result<()> {
+/// Checks the licences, duplicates and sources of dependencies with cargo-deny.
+///
+/// Security advisories are checked by the `test` CI workflow instead, because they need network access and
+/// change independently of the code.
+pub(super) fn dependencies(runner: &Parts) -> Result<()> {
     let title = "licences, duplicates and sources of dependencies";
-    parts.run(title, SHORT, || {
-        let Some(deny) = tools::CARGO_DENY.get_for(parts, title)? else { return Ok(()) };
-        // Cargo describes the dependencies only if it has those of all platforms.
+    runner.run(title, SHORT, || {
+        let Some(deny) = tools::CARGO_DENY.get_for(runner, title)? else { return Ok(()) };
+        // `cargo metadata` needs the dependencies of all platforms to be downloaded.
         Step::cargo().args(["fetch", "--locked", "--quiet"]).run()?;
         Step::new(deny).args(["--frozen", "check", "licenses", "bans", "sources"]).run()
     })
 }
 
-pub(super) fn workflows(parts: &Parts) -> Result<()> {
+pub(super) fn workflows(runner: &Parts) -> Result<()> {
     let title = "GitHub workflows";
-    parts.run(title, SHORT, || {
-        let Some(actionlint) = tools::ACTIONLINT.get_for(parts, title)? else { return Ok(()) };
-        // Without names of files, it needs a Git repository.
+    runner.run(title, SHORT, || {
+        let Some(actionlint) = tools::ACTIONLINT.get_for(runner, title)? else { return Ok(()) };
+        // List the files explicitly, because actionlint otherwise requires a Git repository.
         let files = fs::read_dir(".github/workflows")?.map(|file| Ok(file?.path()));
         Step::new(actionlint).args(files.collect::<Result<Vec<_>>>()?).run()
     })

@@ -17,7 +17,7 @@ fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().to_owned()
 }
 
-/// Returns the Rust files in a directory and below it, or the file itself.
+/// Recursively lists the Rust files under `path`, which may also be a single file.
 fn sources(path: &Path) -> Vec<PathBuf> {
     match fs::read_dir(path) {
         Ok(files) => files.flat_map(|file| sources(&file.unwrap().path())).collect(),
@@ -26,31 +26,32 @@ fn sources(path: &Path) -> Vec<PathBuf> {
     }
 }
 
-/// A library without dependencies, outside of the workspace.
+/// A temporary library crate outside the workspace, with no dependencies.
 struct TemporaryCrate(TempDir);
 
 impl TemporaryCrate {
     fn new(source: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let manifest =
             "[package]\nname = 'temporary'\nedition = '2024'\n[lib]\npath = 'lib.rs'\n[workspace]\n";
-        fs::write(folder.path().join("Cargo.toml"), manifest).unwrap();
-        fs::write(folder.path().join("lib.rs"), source).unwrap();
-        Self(folder)
+        fs::write(directory.path().join("Cargo.toml"), manifest).unwrap();
+        fs::write(directory.path().join("lib.rs"), source).unwrap();
+        Self(directory)
     }
 
     fn path(&self, file: &str) -> PathBuf {
         self.0.path().join(file)
     }
 
-    /// Writes settings of cargo-nextest without their overrides, which name packages of the workspace. Returns the path.
+    /// Writes a cargo-nextest configuration file and returns its path. Omits the overrides in `settings`,
+    /// because they refer to workspace packages.
     fn write_nextest_settings(&self, settings: &str) -> PathBuf {
         let general = settings.split("[[profile.default.overrides]]").next().unwrap();
         fs::write(self.path("nextest.toml"), general).unwrap();
         self.path("nextest.toml")
     }
 
-    /// Arguments with which Cargo builds this crate.
+    /// Returns the Cargo arguments that select this crate and its target directory.
     fn arguments(&self) -> [PathBuf; 4] {
         ["--manifest-path".into(), self.path("Cargo.toml"), "--target-dir".into(), self.path("target")]
     }

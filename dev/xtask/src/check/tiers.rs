@@ -1,6 +1,7 @@
-//! The tiers of `cargo xtask test`: which checks each has, and in which order they run.
+//! The tiers of `cargo xtask test`. A tier is a selection of checks, such as the default checks or
+//! `--extended`.
 //!
-//! Cheap checks come first, and downloads run beside the compiler.
+//! Cheap checks run first, and downloads run concurrently with compilation.
 
 use anyhow::Result;
 use clap::ValueEnum;
@@ -8,7 +9,7 @@ use clap::ValueEnum;
 use super::{
     as_root,
     changes::Changes,
-    packages, products,
+    cli_name, packages, products,
     rust_tests::{self, RustTests},
     site, sources,
     tools::Tools,
@@ -18,7 +19,7 @@ use crate::{
     parts::{LONG, Parts, SHORT, side_by_side},
 };
 
-/// One kind of lint or test.
+/// A lint or test suite that can be selected with `cargo xtask test --only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Check {
     Formatting,
@@ -39,37 +40,33 @@ pub(super) enum Check {
 }
 
 impl Check {
-    pub(super) fn name(self) -> String {
-        self.to_possible_value().expect("no check is hidden").get_name().to_owned()
-    }
-
-    /// Whether the check consists of tests that can be selected by name.
+    /// Returns whether the check's tests can be selected by name.
     pub(super) fn has_named_tests(self) -> bool {
         matches!(self, Self::Rust | Self::Browser | Self::Cluster)
     }
 
-    /// Whether the check runs a tool that `devcluster` installs.
+    /// Returns whether the check needs external tools, which `devcluster` installs.
     fn needs_tools(self) -> bool {
         self.needs_binaries()
             || matches!(self, Self::Dependencies | Self::Workflows | Self::Site | Self::Charts)
     }
 
-    /// Whether the check runs a binary or a test of the workspace.
+    /// Returns whether the check needs the workspace's binaries or tests to be compiled.
     fn needs_binaries(self) -> bool {
         use Check::*;
         matches!(self, Generated | DocTests | Rust | Browser | Experiment | StoreFaults | Cluster)
     }
 }
 
-/// A selection of checks and tests.
+/// The selection of checks and tests that `cargo xtask test` runs.
 pub(super) enum Tier {
-    /// The lints and the fast tests that these changes affect.
+    /// The lints and fast tests that are affected by the given changes.
     Changed(Changes),
-    /// The README's command.
+    /// The checks that `cargo xtask test` runs by default.
     Standard,
-    /// The tests that CI runs after [`Self::Standard`].
+    /// The slower tests that CI runs after [`Self::Standard`].
     Extended,
-    /// One check: the tests with these names, or all of its tests.
+    /// A single check, restricted to the given test names. An empty list selects all tests of the check.
     Only(Check, Vec<String>),
 }
 
@@ -87,12 +84,12 @@ impl Tier {
         }
     }
 
-    /// Whether the tier has tests of JetStream, whose server has to be compiled.
+    /// Returns whether the tier includes JetStream tests, for which nats-server must be compiled.
     fn needs_nats_server(&self) -> bool {
         matches!(self, Self::Extended | Self::Only(Check::Rust | Check::StoreFaults | Check::Cluster, _))
     }
 
-    /// Whether the tier has cluster scenarios that need metrics-server, which has to be compiled.
+    /// Returns whether the tier includes cluster tests for which metrics-server must be compiled.
     fn needs_metrics_server(&self) -> bool {
         matches!(self, Self::Extended | Self::Only(Check::Cluster, _))
     }
@@ -106,7 +103,7 @@ impl Tier {
         }
     }
 
-    /// Returns the runner arguments that select this tier's browser scenarios.
+    /// Returns the command-line arguments that select this tier's browser tests.
     fn browser_arguments(&self) -> Vec<&str> {
         match self {
             Self::Extended => vec!["--tier", "extended"],
@@ -115,8 +112,10 @@ impl Tier {
         }
     }
 
-    /// Returns the runner arguments that select this tier's cluster scenarios. The extended tier repeats the standard
-    /// scenarios, because later scenarios reuse their rooms.
+    /// Returns the command-line arguments that select this tier's cluster tests.
+    ///
+    /// The extended tier also runs the standard tier's tests, because later tests reuse the rooms that those
+    /// create.
     fn cluster_arguments(&self) -> Vec<&str> {
         match self {
             Self::Extended => Vec::new(),
@@ -127,32 +126,32 @@ impl Tier {
 }
 
 /// Runs the checks of a tier, and stops at the first one that fails.
-pub(super) fn run(parts: &Parts, tier: &Tier) -> Result<()> {
-    let run = Run { parts, tier, checks: tier.checks() };
-    parts.expect_checks(run.checks.len());
-    run.check(Check::Formatting, || sources::formatting(parts))?;
+pub(super) fn run(runner: &Parts, tier: &Tier) -> Result<()> {
+    let run = Run { runner, tier, checks: tier.checks() };
+    runner.expect_checks(run.checks.len());
+    run.check(Check::Formatting, || sources::formatting(runner))?;
     side_by_side(|| run.build_tool_installer(), || run.check_scripts())?;
     let ((), tools) = side_by_side(|| run.lint_and_build(), || run.install_tools())?;
-    run.check(Check::Generated, || products::generated_files(parts))?;
-    run.check(Check::DocTests, || rust_tests::run_doc_tests(parts))?;
-    run.check(Check::Charts, || products::charts(parts, &tools))?;
-    run.check(Check::Rust, || rust_tests::run(parts, &tools, &tier.rust_tests()))?;
+    run.check(Check::Generated, || products::generated_files(runner))?;
+    run.check(Check::DocTests, || rust_tests::run_doc_tests(runner))?;
+    run.check(Check::Charts, || products::charts(runner, &tools))?;
+    run.check(Check::Rust, || rust_tests::run(runner, &tools, &tier.rust_tests()))?;
     run.test_products(&tools)
 }
 
 struct Run<'a> {
-    parts: &'a Parts,
+    runner: &'a Parts,
     tier: &'a Tier,
     checks: Vec<Check>,
 }
 
 impl Run<'_> {
-    /// Runs a check if the tier has it. If it fails, records the command that repeats the failed tests.
+    /// Calls `work` if `check` is selected. On failure, records the command that reruns the failed tests.
     fn check(&self, check: Check, work: impl FnOnce() -> Result<()>) -> Result<()> {
         if !self.checks.contains(&check) {
             return Ok(());
         }
-        self.parts.run_check(&format!("cargo xtask test --only {}", check.name()), work)
+        self.runner.run_check(&format!("cargo xtask test --only {}", cli_name(&check)), work)
     }
 
     fn any(&self, has_property: fn(Check) -> bool) -> bool {
@@ -163,49 +162,53 @@ impl Run<'_> {
         if !self.any(Check::needs_tools) {
             return Ok(());
         }
-        self.parts.run("compiling the installer of tools", LONG, || build::debug(&["devcluster"]))
+        self.runner.run("compiling `devcluster`, which installs the test tools", LONG, || {
+            build::debug(&["devcluster"])
+        })
     }
 
     fn check_scripts(&self) -> Result<()> {
-        self.parts.run("system packages", SHORT, || packages::install(self.parts, false))?;
-        self.check(Check::Javascript, || sources::javascript(self.parts))?;
-        self.check(Check::Python, || sources::python(self.parts))
+        self.runner.run("system packages", SHORT, || packages::install(self.runner, false))?;
+        self.check(Check::Javascript, || sources::javascript(self.runner))?;
+        self.check(Check::Python, || sources::python(self.runner))
     }
 
     fn lint_and_build(&self) -> Result<()> {
-        self.check(Check::Clippy, || sources::clippy(self.parts))?;
+        self.check(Check::Clippy, || sources::clippy(self.runner))?;
         if !self.any(Check::needs_binaries) {
             return Ok(());
         }
-        self.parts.run("compiling binaries and tests", LONG, build::debug_with_tests)
+        self.runner.run("compiling binaries and tests", LONG, build::debug_with_tests)
     }
 
     fn install_tools(&self) -> Result<Tools> {
-        self.check(Check::Dependencies, || sources::dependencies(self.parts))?;
-        self.check(Check::Workflows, || sources::workflows(self.parts))?;
-        self.check(Check::Site, || site::build(self.parts).map(drop))?;
+        self.check(Check::Dependencies, || sources::dependencies(self.runner))?;
+        self.check(Check::Workflows, || sources::workflows(self.runner))?;
+        self.check(Check::Site, || site::build(self.runner).map(drop))?;
         if !self.any(Check::needs_tools) {
             return Ok(Tools::default());
         }
-        let tools = Tools::get(self.parts)?;
+        let tools = Tools::get(self.runner)?;
         if self.checks.contains(&Check::Cluster) {
-            as_root::get_kubernetes(self.parts)?;
+            as_root::get_kubernetes(self.runner)?;
         }
-        if self.tier.needs_nats_server() { tools.with_nats_server(self.parts) } else { Ok(tools) }
+        if self.tier.needs_nats_server() { tools.with_nats_server(self.runner) } else { Ok(tools) }
     }
 
-    /// Runs the tests of the built binaries. They mostly wait, so some run side by side.
+    /// Runs the browser, experiment, store fault and cluster tests. They mostly wait, so some of them run
+    /// concurrently.
     fn test_products(&self, tools: &Tools) -> Result<()> {
-        let Self { parts, tier, .. } = self;
-        let browser = || self.check(Check::Browser, || products::browser(parts, &tier.browser_arguments()));
+        let Self { runner, tier, .. } = self;
+        let browser = || self.check(Check::Browser, || products::browser(runner, &tier.browser_arguments()));
         let local_rooms = || {
-            self.check(Check::Experiment, || products::experiment(parts))?;
-            self.check(Check::StoreFaults, || products::store_faults(parts, tools))?;
-            // Compiled now, so that the time does not count against a scenario's limit.
-            if tier.needs_metrics_server() { as_root::get_metrics_server(parts) } else { Ok(()) }
+            self.check(Check::Experiment, || products::experiment(runner))?;
+            self.check(Check::StoreFaults, || products::store_faults(runner, tools))?;
+            // Compile metrics-server in advance, so that the time does not count towards a scenario's
+            // timeout.
+            if tier.needs_metrics_server() { as_root::get_metrics_server(runner) } else { Ok(()) }
         };
         let cluster =
-            || self.check(Check::Cluster, || products::cluster(parts, tools, &tier.cluster_arguments()));
+            || self.check(Check::Cluster, || products::cluster(runner, tools, &tier.cluster_arguments()));
         if matches!(tier, Tier::Standard) {
             // The few browser scenarios of this tier take about as long as the start of the cluster.
             return side_by_side(cluster, browser).map(drop);

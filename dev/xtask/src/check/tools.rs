@@ -1,5 +1,7 @@
-//! Programs that the tests run, and that are no system packages. Programs that exist are used: from PATH, from
-//! conda-forge, or from a Debian package that is only unpacked. `devcluster` gets and caches them.
+//! External tools that the tests run and that are not installed as system packages.
+//!
+//! Prebuilt binaries are preferred: from `PATH`, from conda-forge, or from an unpacked Debian package.
+//! `devcluster` downloads and caches them.
 
 use std::{
     env, fs,
@@ -24,32 +26,35 @@ pub(super) const MDBOOK_MERMAID: Packaged =
     Packaged { program: "mdbook-mermaid", package: "mdbook-mermaid>=0.17,<0.18" };
 /// The link checker for the documentation site.
 pub(super) const LYCHEE: Packaged = Packaged { program: "lychee", package: "lychee>=0.23,<0.24" };
-/// It opens encrypted backups. `age-keygen` is beside it.
+/// The `age` tool, which tests use to decrypt backups. The package also contains `age-keygen`.
 const AGE: Packaged = Packaged { program: "age", package: "age>=1.2,<2" };
 const HELM: Packaged = Packaged { program: "helm", package: "kubernetes-helm>=4.2,<4.4" };
 const NEXTEST: Packaged = Packaged { program: "cargo-nextest", package: "cargo-nextest>=0.9.132,<0.10" };
-/// The server of SeaweedFS, which speaks S3.
+/// SeaweedFS, which tests use as an S3-compatible server.
 const OBJECT_STORE: Packaged = Packaged { program: "weed", package: "seaweedfs>=4.18,<5" };
 
 /// The version of cargo-nextest that is compiled on a host without conda.
 const NEXTEST_VERSION: &str = "0.9.132";
 
-/// The Go module that names the version of nats-server. Packages of it are too old for clusters.
+/// Path of the Go module that pins the nats-server version. Packaged versions are too old for the NATS
+/// cluster tests.
 const NATS_MODULE: &str = "chat-node/stores/jetstream/nats-server";
 
-/// A program, and its package in conda-forge.
+/// An external tool and the conda-forge package that provides it.
 pub(super) struct Packaged {
     program: &'static str,
     package: &'static str,
 }
 
 impl Packaged {
-    /// Returns the path of the program. If it cannot be installed, notes that `tests` are left out.
-    pub(super) fn get_for(&self, parts: &Parts, tests: &str) -> Result<Option<PathBuf>> {
+    /// Installs the tool if necessary and returns its path. If the tool is unavailable, records `tests` as
+    /// skipped and returns `None`.
+    pub(super) fn get_for(&self, runner: &Parts, tests: &str) -> Result<Option<PathBuf>> {
         let path = self.get()?;
         if path.is_none() {
             let program = self.program;
-            parts.leave_out(tests, &format!("{program} is missing. Put it into PATH, or install micromamba"));
+            runner
+                .leave_out(tests, &format!("{program} is missing. Put it into PATH, or install micromamba"));
         }
         Ok(path)
     }
@@ -59,12 +64,12 @@ impl Packaged {
     }
 }
 
-/// Whether this host has a client of conda-forge.
+/// Returns whether a conda-compatible package manager is installed on this host.
 pub(super) fn has_conda() -> bool {
     ["micromamba", "mamba", "conda", "pixi"].into_iter().any(|client| requirements::find(client).is_some())
 }
 
-/// The tools of the tests that run the product.
+/// Paths of the external tools that the tests run.
 #[derive(Clone, Default)]
 pub(crate) struct Tools {
     programs: Vec<PathBuf>,
@@ -72,15 +77,16 @@ pub(crate) struct Tools {
 }
 
 impl Tools {
-    /// Installs what is missing. `devcluster` must be built.
-    pub(super) fn get(parts: &Parts) -> Result<Self> {
-        parts.run("tools for the tests", LONG, || {
+    /// Installs any missing test tools and returns their paths. `devcluster` must already be built.
+    pub(super) fn get(runner: &Parts) -> Result<Self> {
+        runner.run("tools for the tests", LONG, || {
             let programs = [
-                OBJECT_STORE.get_for(parts, "backups to S3")?,
-                AGE.get_for(parts, "opening backups with age")?,
-                // The tests of the charts compile these two if they are missing.
+                OBJECT_STORE.get_for(runner, "backups to S3")?,
+                AGE.get_for(runner, "opening backups with age")?,
+                // The chart tests compile Helm and promtool if they are missing.
                 HELM.get()?,
-                // Debian 12 has it in the package of the server, later systems in a package of its own.
+                // promtool is in the `prometheus` package on Debian 12, and in its own package on later
+                // releases.
                 from_devcluster(&["debian", "promtool", "prometheus", "promtool"])?,
                 Some(NEXTEST.get()?.map_or_else(compile_nextest, Ok)?),
             ];
@@ -88,19 +94,20 @@ impl Tools {
         })
     }
 
-    /// Adds Go, which is installed if necessary. `devcluster` must be built.
+    /// Returns these tools plus Go, which is installed if necessary. `devcluster` must already be built.
     pub(super) fn with_go(&self) -> Result<Self> {
         let mut tools = self.clone();
         tools.programs.extend(from_devcluster(&["go"])?);
         Ok(tools)
     }
 
-    /// Adds nats-server, which is compiled with Go unless the variable `NATS_SERVER` has its path.
-    pub(crate) fn with_nats_server(self, parts: &Parts) -> Result<Self> {
-        if !packages::are_there_for(parts, "tests of JetStream", &[GO.1]) {
+    /// Returns these tools plus nats-server. Compiles the server unless the `NATS_SERVER` environment
+    /// variable provides its path.
+    pub(crate) fn with_nats_server(self, runner: &Parts) -> Result<Self> {
+        if !packages::are_there_for(runner, "tests of JetStream", &[GO.package]) {
             return Ok(self);
         }
-        parts.run("compiling nats-server", LONG, || {
+        runner.run("compiling nats-server", LONG, || {
             let tools = self.with_go()?;
             let program = match env::var_os("NATS_SERVER") {
                 Some(program) => program.into(),
@@ -110,7 +117,7 @@ impl Tools {
         })
     }
 
-    /// Arguments of a test binary that skip the tests whose programs are missing.
+    /// Returns the `--skip` arguments that exclude the tests whose tools are missing.
     pub(super) fn skipped_tests(&self) -> Vec<&'static str> {
         let is_missing =
             |tool: &Packaged| !self.programs.iter().any(|program| program.ends_with(tool.program));
@@ -122,20 +129,22 @@ impl Tools {
             .collect()
     }
 
-    /// Lets a command find the tools.
-    pub(crate) fn add_to(&self, step: Step) -> Result<Step> {
+    /// Makes the tools available to `command` by setting its `PATH` and `NATS_SERVER` environment variables.
+    pub(crate) fn add_to(&self, command: Step) -> Result<Step> {
         let path: Vec<_> = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
-        // A folder of the system keeps its place, or its old Go would hide the new one.
-        let folders = self.programs.iter().filter_map(|program| program.parent().map(Path::to_owned));
-        let folders = folders.filter(|folder| !path.contains(folder));
-        let step = step.env("PATH", env::join_paths(folders.chain(path.clone()))?);
+        // Do not move directories that are already in `PATH` to the front, or an old system Go would shadow
+        // the newer one.
+        let directories = self.programs.iter().filter_map(|program| program.parent().map(Path::to_owned));
+        let directories = directories.filter(|directory| !path.contains(directory));
+        let command = command.env("PATH", env::join_paths(directories.chain(path.clone()))?);
         Ok(match &self.nats_server {
-            Some(program) => step.env("NATS_SERVER", program),
-            None => step,
+            Some(program) => command.env("NATS_SERVER", program),
+            None => command,
         })
     }
 
-    /// `cargo nextest run`, which ends a test at its time limit and prints its name.
+    /// Returns a `cargo nextest run` command. Unlike `cargo test`, nextest kills a test that times out and
+    /// reports its name.
     pub(super) fn nextest(&self) -> Result<Step> {
         let run = ["nextest", "run", "--cargo-quiet"];
         let nextest = self.add_to(Step::cargo())?.args(run);
@@ -148,7 +157,8 @@ impl Tools {
         Ok(nextest.env("NEXTEST_HIDE_PROGRESS_BAR", "1").args(["--status-level", "pass"]))
     }
 
-    /// Otherwise the first test of JetStream would compile it, within the time limit of a test.
+    /// Compiles nats-server and returns its path. Otherwise the first JetStream test would have to compile it
+    /// within the test's timeout.
     fn compile_nats_server(&self) -> Result<PathBuf> {
         let program = compiled()?.join("nats-server");
         self.add_to(Step::new("nice"))?
@@ -162,7 +172,8 @@ impl Tools {
     }
 }
 
-/// No test runs without a time limit, so this tool is never left out.
+/// Compiles cargo-nextest from source and returns its path. This tool is never skipped, because it enforces
+/// the test timeouts.
 fn compile_nextest() -> Result<PathBuf> {
     let root = compiled()?.join(format!("cargo-nextest-{NEXTEST_VERSION}"));
     let program = root.join("bin").join(NEXTEST.program);
@@ -181,12 +192,13 @@ fn compile_nextest() -> Result<PathBuf> {
     Ok(program)
 }
 
-/// Directory of the tools that are compiled here.
+/// Returns the directory for tools that are compiled from source.
 fn compiled() -> Result<PathBuf> {
     Ok(path::absolute(target_dir().join("tools"))?)
 }
 
-/// Runs a command of `devcluster` that prints the path of a program, or nothing.
+/// Runs a `devcluster` subcommand that installs a tool. Returns the path that it prints, or `None` if the
+/// tool is unavailable.
 fn from_devcluster(command: &[&str]) -> Result<Option<PathBuf>> {
     let path = Step::new(build::program("devcluster")).args(command).output()?;
     Ok(Some(path.trim()).filter(|path| !path.is_empty()).map(PathBuf::from))

@@ -1,4 +1,4 @@
-//! Waits for helm as long as the pods of its release make progress.
+//! Waits for a Helm command as long as the pods of its release make progress.
 
 use std::{
     collections::BTreeSet,
@@ -11,32 +11,36 @@ use host::Patience;
 use super::Target;
 use crate::step::Step;
 
-/// Pods show no progress while their image is pulled.
+/// Maximum time to wait without a change in pod status. It is long because the status does not change while
+/// an image is pulled.
 const MAX_STALLED: Duration = Duration::from_secs(5 * 60);
 
-/// A line for each pod: its id, name, phase, true conditions, and why its containers wait.
+/// A kubectl output format that prints one line per pod: UID, name, phase, true conditions and container
+/// waiting reasons.
 const COLUMNS: &str = r#"jsonpath={range .items[*]}{.metadata.uid} {.metadata.name} {.status.phase} {.status.conditions[?(@.status=="True")].type} {.status.containerStatuses[*].state.waiting.reason}{"\n"}{end}"#;
 
-/// Reasons for which a container will not run, however long one waits.
+/// Container waiting reasons that fail the installation immediately, because further waiting will not help.
 const HOPELESS: [&str; 3] = ["CrashLoopBackOff", "ErrImageNeverPull", "InvalidImageName"];
 
-/// Runs a command of helm that waits for the pods with these labels.
-pub(super) fn run(helm: Step, target: &Target, namespace: &str, labels: &str) -> Result<()> {
+/// Runs a `helm --wait` command while monitoring the pods that match `selector`. Fails early if the pods stop
+/// making progress or cannot start.
+pub(super) fn run(helm: Step, target: &Target, namespace: &str, selector: &str) -> Result<()> {
     let pods = || {
-        let list = ["get", "pods", "--namespace", namespace, "--selector", labels, "--output", COLUMNS];
-        // An API server that does not answer is one more state.
+        let list = ["get", "pods", "--namespace", namespace, "--selector", selector, "--output", COLUMNS];
+        // An unreachable API server is treated as an empty pod list, not as an error.
         target.kubectl().args(list).output().unwrap_or_default()
     };
     let mut progress = Progress::new(&pods(), Instant::now());
     let helm = helm.args([format!("--timeout={}s", Patience::DEADLINE.as_secs())]);
     helm.run_while(|| progress.observe(&pods(), Instant::now())).with_context(|| {
-        format!("the installation failed (see `kubectl describe pods --namespace {namespace} --selector {labels}`)")
+        format!("the installation failed (see `kubectl describe pods --namespace {namespace} --selector {selector}`)")
     })
 }
 
 struct Progress {
     patience: Patience,
-    /// Ids of the pods from before the command. They may be broken, and about to be replaced.
+    /// UIDs of the pods that existed before Helm started. Their failures are ignored, because they may be
+    /// about to be replaced.
     earlier: BTreeSet<String>,
 }
 
@@ -50,8 +54,8 @@ impl Progress {
         for pod in pods.lines() {
             let words: Vec<_> = pod.split_whitespace().collect();
             let [id, name, ref state @ ..] = words[..] else { continue };
-            let hopeless = state.iter().find(|word| HOPELESS.contains(word));
-            if let Some(reason) = hopeless.filter(|_| !self.earlier.contains(id)) {
+            let fatal_reason = state.iter().find(|word| HOPELESS.contains(word));
+            if let Some(reason) = fatal_reason.filter(|_| !self.earlier.contains(id)) {
                 bail!("the pod {name} cannot run: {reason}");
             }
         }

@@ -1,5 +1,5 @@
-//! Files of the new machine: Debian, a user with the tools that the README asks for, and the host's settings for
-//! reaching package registries.
+//! Sets up the test machine's file system: Debian, a user with the tools that the README requires, and the
+//! host's settings for reaching package registries.
 
 use std::{
     env,
@@ -16,31 +16,35 @@ use clap::ValueEnum;
 use super::namespaces::Namespaces;
 use crate::{requirements::find, step::Step};
 
-/// Packages besides Debian's minimum: Git for the clone, the C compiler that Rust asks for, and sudo.
+/// Packages to install on top of minimal Debian: CA certificates, Git, the C toolchain that Rust needs, and
+/// sudo.
 const PACKAGES: &str = "ca-certificates,gcc,git,libc6-dev,sudo";
 
-/// The user who types the commands, and has Rust and the clone of the project in their home directory.
+/// Name of the user who runs the README's commands. The user's home directory contains Rust and a clone of
+/// the repository.
 const USER: &str = "newcomer";
 const HOME: &str = "/home/newcomer";
 const CLONE: &str = "/home/newcomer/project";
-/// The machine has no service at which one could log in.
+/// The test user's password. It need not be secret, because the test machine runs no login service.
 pub(crate) const PASSWORD: &str = "newcomer";
-/// The line with which sudo asks for it.
+/// The password prompt that sudo is configured to print.
 pub(crate) const PROMPT: &str = "[sudo] password:";
 
-/// With a short life of the password, every long command shows whether it keeps it alive.
+/// The sudoers configuration of the test machine. Cached credentials expire after one minute, which verifies
+/// that long commands refresh them.
 const SUDOERS: &str = "Defaults timestamp_timeout=1, !lecture, !fqdn\n";
 
-/// Debian's PATH for ordinary users, after those of the tools.
+/// The test user's `PATH`: the Rust and Go directories, followed by Debian's default for ordinary users.
 const PATH: &str = "/home/newcomer/.cargo/bin:/usr/local/go/bin:/usr/local/bin:/usr/bin:/bin";
 const PATH_OF_ROOT: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Names by which rustup's program is called. On the host, other programs may be beside them.
+/// Names of the rustup proxy binaries. They are listed explicitly because the host's directory may also
+/// contain unrelated binaries.
 const RUST: [&str; 8] =
     ["cargo", "cargo-clippy", "cargo-fmt", "clippy-driver", "rustc", "rustdoc", "rustfmt", "rust-lld"];
 
-/// The host's settings for names of hosts, certificates and package managers, below `/`. Files with
-/// logins are left out.
+/// DNS, certificate and package manager configuration files to copy from the host, relative to `/`.
+/// Credential files are excluded.
 const SETTINGS: [&str; 9] = [
     "etc/hosts",
     "etc/resolv.conf",
@@ -53,7 +57,7 @@ const SETTINGS: [&str; 9] = [
     "etc/wgetrc",
 ];
 
-/// The same below the home directory.
+/// Package manager configuration files to copy from the host, relative to the home directory.
 const SETTINGS_AT_HOME: [&str; 8] = [
     ".cargo/config.toml",
     ".config/go/env",
@@ -65,7 +69,8 @@ const SETTINGS_AT_HOME: [&str; 8] = [
     ".config/mamba",
 ];
 
-/// The same among environment variables, in upper or lower case.
+/// Proxy, certificate and package registry environment variables to copy from the host. Names are matched
+/// case-insensitively.
 const VARIABLES: [&str; 32] = [
     "HTTP_PROXY",
     "HTTPS_PROXY",
@@ -101,15 +106,16 @@ const VARIABLES: [&str; 32] = [
     "MAMBA_SSL_VERIFY",
 ];
 
-/// A tool that the machine can have in addition.
+/// An optional tool that can be installed on the test machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Tool {
     Micromamba,
     Go,
 }
 
-/// Installs Debian, in the release of this host, with Rust and these tools. Copies run in the namespaces, so
-/// that they end with the machine.
+/// Installs the host's Debian release, Rust and `tools` into `root`, and clones the repository there.
+///
+/// The copy commands run in the test machine's namespaces, so that they are killed when the machine stops.
 pub(crate) fn install(namespaces: &Namespaces, root: &Path, tools: &[Tool]) -> Result<()> {
     install_debian(namespaces, root)?;
     write(root, "etc/sudoers.d/new-machine", SUDOERS)?;
@@ -120,12 +126,13 @@ pub(crate) fn install(namespaces: &Namespaces, root: &Path, tools: &[Tool]) -> R
         install_tool(namespaces, *tool, &root.join("usr/local"))?;
     }
     let mut clone = namespaces.command("git");
-    // Not linked to this repository's files, which the machine could change.
+    // Avoid hard links, through which the test machine could modify this repository's files.
     clone.args(["clone", "--quiet", "--no-hardlinks"]).arg(env::current_dir()?);
     run("clone the project", clone.arg(root.join(CLONE.trim_start_matches('/'))))
 }
 
-/// Completes the installation from inside.
+/// Completes the installation from inside the test machine: installs CA certificates, creates the user and
+/// configures rustup.
 pub(crate) fn configure(namespaces: &Namespaces) -> Result<()> {
     run("install the host's certificates", &mut inside(namespaces, "update-ca-certificates"))?;
     let add_user = format!(
@@ -136,22 +143,24 @@ pub(crate) fn configure(namespaces: &Namespaces) -> Result<()> {
     run("set up rustup", as_user(namespaces, "rustup").args(["default", &toolchain()?]))
 }
 
-/// Lets the user's next commands use sudo, or not.
+/// Grants or revokes the test user's permission to use sudo.
 pub(crate) fn allow_sudo(namespaces: &Namespaces, is_allowed: bool) -> Result<()> {
     let groups = if is_allowed { "--groups=sudo" } else { "--groups=" };
     run("change the user's groups", inside(namespaces, "usermod").args([groups, USER]))
 }
 
-/// A line that the user types into a new terminal, which sudo needs for the password.
+/// Returns a command that runs the shell command `line` as the test user in a new pseudo-terminal. sudo needs
+/// a terminal to prompt for the password.
 pub(crate) fn in_terminal(namespaces: &Namespaces, line: &str) -> Command {
     let mut script = as_user(namespaces, "script");
     script.args(["--quiet", "--return", "--command", line, "/dev/null"]);
-    // The output is read line by line, and kept in a log.
+    // The output is read line by line and logged, so end the prompt with a newline and disable terminal
+    // escapes.
     script.env("SUDO_PROMPT", format!("{PROMPT}\n")).env("TERM", "dumb");
     script
 }
 
-/// Fails if a file in the user's home directory, the clone included, belongs to somebody else.
+/// Checks that the test user owns every file in their home directory, including the cloned repository.
 pub(crate) fn check_owners(namespaces: &Namespaces) -> Result<()> {
     let found = inside(namespaces, "find").args([HOME, "!", "-user", USER, "-print", "-prune"]).output()?;
     let files = String::from_utf8_lossy(&found.stdout);
@@ -160,7 +169,8 @@ pub(crate) fn check_owners(namespaces: &Namespaces) -> Result<()> {
     Ok(())
 }
 
-/// A command of root in the clone, with the environment of a new login instead of this program's.
+/// Returns a command that runs `program` as root on the test machine. It runs in the cloned repository, with
+/// a clean login environment.
 fn inside(namespaces: &Namespaces, program: impl AsRef<OsStr>) -> Command {
     let mut command = namespaces.command("env");
     command.arg(format!("--chdir={CLONE}")).arg(program);
@@ -168,7 +178,7 @@ fn inside(namespaces: &Namespaces, program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// The same for the user.
+/// Returns a command that runs `program` as the unprivileged user on the test machine.
 fn as_user(namespaces: &Namespaces, program: &str) -> Command {
     let mut command = inside(namespaces, "setpriv");
     command.args(["--reuid", USER, "--regid", USER, "--init-groups", "--", program]);
@@ -176,7 +186,7 @@ fn as_user(namespaces: &Namespaces, program: &str) -> Command {
     command
 }
 
-/// Disk space that the machine's files take. `None` if the machine has ended.
+/// Returns the test machine's disk usage in MiB, or `None` if the machine has stopped.
 pub(crate) fn mebibytes(namespaces: &Namespaces) -> Option<u64> {
     let mut du = inside(namespaces, "du");
     let output = du.args(["--one-file-system", "--summarize", "--block-size=1M", "/"]).output().ok()?;
@@ -188,7 +198,7 @@ fn install_debian(namespaces: &Namespaces, root: &Path) -> Result<()> {
     let sources = sources(&release)?;
     let mirror = sources.iter().find(|source| source.release == release);
     let mirror = &mirror.with_context(|| format!("apt has no source of Debian {release}"))?.mirror;
-    // The machine does not outlive a crash of the host, and syncing each file takes minutes.
+    // Disable fsync in dpkg, which would take minutes. The test machine need not survive a host crash.
     fs::create_dir_all(root.join("etc/dpkg/dpkg.cfg.d"))?;
     write(root, "etc/dpkg/dpkg.cfg.d/unsafe-io", "force-unsafe-io\n")?;
     let mut debootstrap = namespaces.command("debootstrap");
@@ -201,22 +211,22 @@ fn install_debian(namespaces: &Namespaces, root: &Path) -> Result<()> {
     write(root, "etc/apt/apt.conf.d/90host", &download_settings()?)
 }
 
-/// Code name of the host's release.
+/// Returns the code name of the host's Debian release, such as `bookworm`.
 fn release() -> Result<String> {
     let text = fs::read_to_string("/etc/os-release").context("cannot read /etc/os-release")?;
     let name = text.lines().find_map(|line| line.strip_prefix("VERSION_CODENAME="));
     Ok(name.context("/etc/os-release has no VERSION_CODENAME. Run this command on Debian")?.to_owned())
 }
 
-/// A source of packages.
+/// An entry of APT's `sources.list`.
 struct Source {
     mirror: String,
     release: String,
     component: String,
 }
 
-/// Debian's own sources, from the mirrors that the host uses. Others would bring packages that a new
-/// machine does not have.
+/// Returns the host's APT sources for the official Debian `release`. Third-party sources are omitted, because
+/// a fresh installation would not have their packages.
 fn sources(release: &str) -> Result<Vec<Source>> {
     let format = "$(REPO_URI) $(RELEASE) $(COMPONENT)";
     let text =
@@ -234,8 +244,8 @@ fn sources(release: &str) -> Result<Vec<Source>> {
     Ok(sources.collect())
 }
 
-/// The settings with which the host's apt downloads, such as proxies. Other settings could change
-/// what is installed.
+/// Returns the host's APT download settings, such as proxies. Other settings are omitted because they could
+/// change which packages are installed.
 fn download_settings() -> Result<String> {
     let text = Step::new("apt-config").args(["dump", "Acquire"]).output()?;
     let lines = text.lines().filter(|line| !line.starts_with("Acquire::IndexTargets"));
@@ -246,24 +256,27 @@ fn copy_settings(namespaces: &Namespaces, root: &Path, new_home: &Path) -> Resul
     let home = env::home_dir().context("cannot find the home directory. Set HOME")?;
     copy(namespaces, Path::new("/"), &SETTINGS, root)?;
     copy(namespaces, &home, &SETTINGS_AT_HOME, new_home)?;
-    // Variables can name files with certificates. Debian's own ones exist already.
+    // Also copy the certificate files that environment variables refer to, unless Debian already provides
+    // them.
     let files = variables().filter_map(|(_, value)| value.to_str()?.strip_prefix('/').map(str::to_owned));
     let missing: Vec<_> =
         files.filter(|file| Path::new("/").join(file).is_file() && !root.join(file).exists()).collect();
     copy(namespaces, Path::new("/"), &missing.iter().map(String::as_str).collect::<Vec<_>>(), root)
 }
 
-/// The host's variables for reaching package registries.
+/// Returns the host's environment variables that configure access to package registries.
 pub(crate) fn variables() -> impl Iterator<Item = (OsString, OsString)> {
     env::vars_os().filter(|(name, _)| {
         name.to_str().is_some_and(|name| VARIABLES.iter().any(|variable| name.eq_ignore_ascii_case(variable)))
     })
 }
 
-/// Copies files and directories that exist, with their directories. Links are followed, since what they
-/// refer to may be missing on the machine.
-fn copy(namespaces: &Namespaces, from: &Path, names: &[&str], to: &Path) -> Result<()> {
-    let found: Vec<_> = names.iter().filter(|name| from.join(name).exists()).collect();
+/// Copies the relative `paths` from the directory `from` to the directory `to`, skipping paths that do not
+/// exist.
+///
+/// Symbolic links are followed, because their targets may be missing on the test machine.
+fn copy(namespaces: &Namespaces, from: &Path, paths: &[&str], to: &Path) -> Result<()> {
+    let found: Vec<_> = paths.iter().filter(|name| from.join(name).exists()).collect();
     if found.is_empty() {
         return Ok(());
     }
@@ -272,14 +285,15 @@ fn copy(namespaces: &Namespaces, from: &Path, names: &[&str], to: &Path) -> Resu
     run("copy the host's settings", copy.args(found).arg(to))
 }
 
-/// Name of the Rust toolchain that `rust-toolchain.toml` asks for.
+/// Returns the name of the Rust toolchain that `rust-toolchain.toml` selects.
 fn toolchain() -> Result<String> {
     let text = Step::new("rustup").args(["show", "active-toolchain"]).output()?;
     let name = text.split_whitespace().next();
     Ok(name.context("rustup has no toolchain for this project")?.to_owned())
 }
 
-/// Installs rustup and this project's toolchain, as rustup does on its first use in the clone.
+/// Copies rustup and this project's Rust toolchain from the host into `home`. The result matches what rustup
+/// would install on first use.
 fn install_rust(namespaces: &Namespaces, home: &Path) -> Result<()> {
     let rustup = find("rustup").context("cannot find rustup. Install Rust with it: https://rustup.rs")?;
     let programs = home.join(".cargo/bin");
@@ -295,12 +309,12 @@ fn install_rust(namespaces: &Namespaces, home: &Path) -> Result<()> {
     run("copy Rust", copy.args(["--archive", "--", directory.trim()]).arg(toolchains.join(toolchain()?)))
 }
 
-/// Copies a tool to `/usr/local`.
-fn install_tool(namespaces: &Namespaces, tool: Tool, local: &Path) -> Result<()> {
+/// Copies `tool` from the host into `usr_local`, the test machine's `/usr/local` directory.
+fn install_tool(namespaces: &Namespaces, tool: Tool, usr_local: &Path) -> Result<()> {
     match tool {
         Tool::Micromamba => {
             let program = find("micromamba").context("cannot find micromamba on this host")?;
-            fs::copy(program, local.join("bin/micromamba")).context("cannot copy micromamba")?;
+            fs::copy(program, usr_local.join("bin/micromamba")).context("cannot copy micromamba")?;
             Ok(())
         }
         Tool::Go => {
@@ -308,7 +322,7 @@ fn install_tool(namespaces: &Namespaces, tool: Tool, local: &Path) -> Result<()>
             let program = fs::canonicalize(find("go").context("cannot find Go on this host")?)?;
             let go = program.ancestors().nth(2).context("cannot find the directory of Go")?;
             let mut copy = namespaces.command("cp");
-            run("copy Go", copy.args(["--archive", "--"]).arg(go).arg(local.join("go")))
+            run("copy Go", copy.args(["--archive", "--"]).arg(go).arg(usr_local.join("go")))
         }
     }
 }
@@ -318,14 +332,14 @@ fn write(root: &Path, file: &str, text: &str) -> Result<()> {
     fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// Runs a command that does `what`. Shows its output only if it fails.
-fn run(what: &str, command: &mut Command) -> Result<()> {
-    let output = command.stdin(Stdio::null()).output().with_context(|| format!("cannot {what}"))?;
+/// Runs `command`, and prints its output only if it fails. `action` completes the error message "cannot …".
+fn run(action: &str, command: &mut Command) -> Result<()> {
+    let output = command.stdin(Stdio::null()).output().with_context(|| format!("cannot {action}"))?;
     if output.status.success() {
         return Ok(());
     }
     for text in [output.stdout, output.stderr] {
         eprint!("{}", String::from_utf8_lossy(&text));
     }
-    bail!("cannot {what} on the new machine ({}). The reason is above", output.status)
+    bail!("cannot {action} on the new machine ({}). The reason is above", output.status)
 }

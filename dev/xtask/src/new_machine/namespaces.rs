@@ -1,4 +1,4 @@
-//! Mounts and processes of the new machine.
+//! The mount and PID namespaces that isolate the test machine from the host.
 
 use std::{
     ffi::OsStr,
@@ -10,48 +10,56 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 
-/// Minutes of a machine that may run forever.
+/// Timeout value that lets the test machine run indefinitely.
 pub(crate) const NO_LIMIT: u32 = 0;
 
-/// The fate of the machine's files at its end.
+/// Whether the test machine's files are removed or kept when the machine stops.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Afterwards {
     Remove,
     Keep,
 }
 
-/// Which files the machine starts with.
+/// The initial contents of the test machine's root directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Files {
-    /// None. Those of an earlier run are removed.
+    /// An empty directory. Files from an earlier run are removed.
     New,
-    /// The files of an earlier run.
+    /// The files that an earlier run kept.
     Kept,
 }
 
-/// Namespaces for mounts and processes, so that the host's mounts stay as they are.
+/// The mount and PID namespaces of the test machine. They keep its mounts and processes separate from the
+/// host's.
 ///
-/// They end when this value is dropped or this program ends, killed or not: that closes a pipe to
-/// their first process. A program on the host then removes the machine's files.
+/// The namespaces are destroyed when this value is dropped or this process exits, even if it is killed.
+/// Either event closes a pipe to their init process. A script on the host then cleans up the machine's files.
 pub(crate) struct Namespaces {
     cleaner: Child,
-    /// `None` once the machine ends.
+    /// Pipe to the test machine's init process. Closing the pipe stops the machine. `None` only during drop.
     pipe: Option<ChildStdin>,
-    /// Process id of the machine's first process.
+    /// Host PID of the test machine's init process.
     init: String,
 }
 
 impl Namespaces {
-    /// Starts the namespaces, still with the host's files. The machine's own are for `root`. `minutes`
-    /// limits their life, unless it is [`NO_LIMIT`].
-    pub(crate) fn start(root: &Path, minutes: u32, files: Files, afterwards: Afterwards) -> Result<Self> {
+    /// Creates the namespaces for a test machine whose files are in `root`. Commands see the host's file
+    /// system until [`Self::change_root`] is called.
+    ///
+    /// The machine stops after `timeout_minutes`, unless the value is [`NO_TIMEOUT`].
+    pub(crate) fn start(
+        root: &Path,
+        timeout_minutes: u32,
+        files: Files,
+        cleanup: Afterwards,
+    ) -> Result<Self> {
         let files = if files == Files::New { "new" } else { "kept" };
-        let afterwards = if afterwards == Afterwards::Remove { "remove" } else { "keep" };
+        let cleanup = if cleanup == Afterwards::Remove { "remove" } else { "keep" };
         let mut cleaner = Command::new("sh")
             .args(["-c", include_str!("host.sh"), "new-machine"])
             .arg(root)
-            .args([&minutes.to_string(), files, afterwards, include_str!("init.sh")])
-            // Ctrl+C in a terminal ends only this program's group.
+            .args([&timeout_minutes.to_string(), files, cleanup, include_str!("init.sh")])
+            // Use a separate process group, so that Ctrl+C does not interrupt the cleanup.
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -69,14 +77,14 @@ impl Namespaces {
         Ok(namespaces)
     }
 
-    /// A command in these namespaces.
+    /// Returns a command that runs `program` inside the namespaces.
     pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--target", &self.init, "--mount", "--pid", "--"]).arg(program);
         command
     }
 
-    /// Makes the directory the root of these namespaces. From then on, commands see none of the host's files.
+    /// Makes `root` the root directory of the mount namespace. Later commands cannot see the host's files.
     pub(crate) fn change_root(&self, root: &Path) -> Result<()> {
         let status =
             self.command("sh").args(["-c", include_str!("mounts.sh"), "mounts"]).arg(root).status()?;
@@ -91,7 +99,7 @@ impl Drop for Namespaces {
     fn drop(&mut self) {
         drop(self.pipe.take());
         if let Err(error) = self.cleaner.wait() {
-            eprintln!("cannot wait for the end of the new machine: {error}");
+            eprintln!("cannot wait for the new machine to stop: {error}");
         }
     }
 }

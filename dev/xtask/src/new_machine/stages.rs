@@ -1,29 +1,29 @@
-//! The commands that the user of the new machine types, and the checks after each.
+//! The commands to run on the test machine, and their expected results.
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 
 use super::steps::Ran;
 
-/// A group of commands that can run without the others.
+/// A group of README commands that can be tested independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Stage {
-    /// `up` must name the ways that need no root.
+    /// Check that `cargo xtask up` fails without sudo and suggests alternatives that need no root.
     UpWithoutSudo,
-    /// `up`, kubectl, `devcluster` and `down`.
+    /// Run `cargo xtask up`, use the cluster with kubectl and `devcluster`, then run `cargo xtask down`.
     Up,
-    /// `test`.
+    /// Run `cargo xtask test`.
     Test,
-    /// `test` must pass, and name what it has left out.
+    /// Check that `cargo xtask test` passes without sudo and lists the skipped tests.
     TestWithoutSudo,
 }
 
-/// A line for the shell, and what its user expects of it.
+/// A shell command to run on the test machine, with its expected result.
 pub(super) struct Typed {
     pub(super) line: String,
     pub(super) may_use_sudo: bool,
     succeeds: bool,
-    /// Texts that the output must contain.
+    /// Strings that the command's output must contain.
     prints: &'static [&'static str],
 }
 
@@ -32,11 +32,15 @@ impl Typed {
         Self { line: line.to_owned(), may_use_sudo: true, succeeds: true, prints: &[] }
     }
 
-    pub(super) fn check(&self, ran: &Ran) -> Result<()> {
-        ensure!(ran.passwords <= 1, "it asked for the password {} times", ran.passwords);
-        ensure!(ran.status.success() == self.succeeds, "it ended unexpectedly ({})", ran.status);
+    pub(super) fn check(&self, result: &Ran) -> Result<()> {
+        ensure!(result.passwords <= 1, "it asked for the password {} times", result.passwords);
+        ensure!(
+            result.status.success() == self.succeeds,
+            "it exited with an unexpected status ({})",
+            result.status
+        );
         for text in self.prints {
-            ensure!(ran.output.contains(text), "it did not print {text:?}");
+            ensure!(result.output.contains(text), "it did not print {text:?}");
         }
         Ok(())
     }
@@ -76,7 +80,7 @@ impl Stage {
                 vec![
                     Typed::new("cargo xtask test")
                         .without_sudo()
-                        .prints(&["Left out:", "in a cluster: root is needed"]),
+                        .prints(&["Skipped:", "in a cluster: root is needed"]),
                 ]
             }
         }

@@ -1,4 +1,4 @@
-//! Runs a command on the new machine, and measures its steps by the headings that it prints.
+//! Runs a command on the test machine, and times its steps using the headings in its output.
 
 use std::{
     fs::File,
@@ -11,29 +11,29 @@ use anyhow::{Context, Result};
 
 use super::debian::{PASSWORD, PROMPT};
 
-/// A command that has ended.
+/// The exit status, output and timings of a finished command.
 pub(crate) struct Ran {
     title: String,
     pub(crate) status: ExitStatus,
     pub(crate) output: String,
-    /// How often sudo asked for the password.
+    /// Number of times that sudo prompted for the password.
     pub(crate) passwords: usize,
     took: Duration,
     steps: Vec<Taken>,
 }
 
-/// A step and its duration.
+/// The title and duration of one step of a command.
 #[derive(Debug, PartialEq)]
 struct Taken {
     title: String,
     took: Duration,
 }
 
-/// A line that the command printed, and the time at which it did.
+/// A line of a command's output, paired with the time since the command started.
 type Line = (Duration, String);
 
-/// Runs the command to its end. Prints its output, writes it to the log as well, and types the password
-/// when sudo asks.
+/// Runs `command` to completion, and copies its output to stderr and `log`. Enters the password whenever sudo
+/// prompts for it.
 pub(crate) fn run(title: String, mut command: Command, log: &mut File) -> Result<Ran> {
     let start = Instant::now();
     let (read, write) = std::io::pipe()?;
@@ -43,17 +43,19 @@ pub(crate) fn run(title: String, mut command: Command, log: &mut File) -> Result
         .stderr(write)
         .spawn()
         .with_context(|| format!("cannot start `{title}` on the new machine"))?;
-    // The command also holds the other end of the pipe.
+    // Close this process's write end of the pipe. Otherwise, reading would never reach EOF.
     drop(command);
-    let mut keyboard = child.stdin.take().context("its input is piped")?;
-    let (mut headings, mut output, mut passwords) = (Vec::new(), String::new(), 0);
+    let mut stdin = child.stdin.take().context("its input is piped")?;
+    let mut headings = Vec::new();
+    let mut output = String::new();
+    let mut passwords = 0;
     for line in BufReader::new(read).split(b'\n') {
         let line = line?;
         let line = String::from_utf8_lossy(&line);
         let line = line.trim_end();
         if line.ends_with(PROMPT) {
             passwords += 1;
-            writeln!(keyboard, "{PASSWORD}").context("cannot type the password")?;
+            writeln!(stdin, "{PASSWORD}").context("cannot type the password")?;
         }
         output.extend([line, "\n"]);
         eprintln!("    {line}");
@@ -67,7 +69,8 @@ pub(crate) fn run(title: String, mut command: Command, log: &mut File) -> Result
     Ok(Ran { title, status, output, passwords, took, steps: steps(&headings, took) })
 }
 
-/// Lines `==> STEP`, and `compiled PROGRAM in N s` of the development cluster.
+/// Returns whether `line` marks a step: an xtask heading, or a `compiled NAME in N s` message from
+/// `devcluster`.
 fn is_step(line: &str) -> bool {
     line.starts_with("==> ") || compiled(line).is_some()
 }
@@ -78,9 +81,11 @@ fn compiled(line: &str) -> Option<(&str, u64)> {
     Some((name, seconds.parse().ok()?))
 }
 
-/// The steps of a command that ended after `end`: from one heading to the next, each followed by the
-/// programs that were compiled within it.
-fn steps(lines: &[Line], end: Duration) -> Vec<Taken> {
+/// Computes the duration of each step from a command's timestamped output.
+///
+/// A step lasts until the next heading, and the last step lasts until `total_duration`. Each step is followed
+/// by an entry for every binary that was compiled during the step.
+fn steps(lines: &[Line], total_duration: Duration) -> Vec<Taken> {
     let headings: Vec<_> =
         lines.iter().filter_map(|(at, line)| Some((*at, line.strip_prefix("==> ")?))).collect();
     let Some(&(first, _)) = headings.first() else { return Vec::new() };
@@ -88,7 +93,7 @@ fn steps(lines: &[Line], end: Duration) -> Vec<Taken> {
     if first >= Duration::from_secs(1) {
         steps.push(Taken { title: "`cargo xtask` is compiled".to_owned(), took: first });
     }
-    let ends = headings.iter().skip(1).map(|(at, _)| *at).chain([end]);
+    let ends = headings.iter().skip(1).map(|(at, _)| *at).chain([total_duration]);
     for ((since, title), until) in headings.iter().zip(ends) {
         steps.push(Taken { title: (*title).to_owned(), took: until - *since });
         let within = lines.iter().filter(|(at, _)| (since..=&until).contains(&at));
@@ -100,10 +105,10 @@ fn steps(lines: &[Line], end: Duration) -> Vec<Taken> {
     steps
 }
 
-/// A table of all commands with their steps.
-pub(crate) fn table(all: &[Ran]) -> String {
+/// Formats the durations of the commands and their steps as a Markdown table.
+pub(crate) fn table(results: &[Ran]) -> String {
     let mut text = "| step | seconds |\n|---|---|\n".to_owned();
-    for Ran { title, status, took, steps, .. } in all {
+    for Ran { title, status, took, steps, .. } in results {
         for Taken { title, took } in steps {
             text.push_str(&format!("| {title} | {} |\n", took.as_secs()));
         }

@@ -1,4 +1,4 @@
-//! `--changed` runs what a change affects, and nothing else.
+//! Tests that `--changed` selects exactly the checks that a change affects.
 
 use std::{fs, path::Path};
 

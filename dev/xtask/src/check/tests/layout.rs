@@ -1,4 +1,4 @@
-//! The product and its tools are apart: nothing in `dev/` ships.
+//! Tests of the repository layout. In particular, nothing in `dev/` may be shipped.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{sources, workspace};
 use crate::{build::SHIPPED, step::Step};
 
-/// Features of the product's crates that only tests and tools enable.
+/// Cargo features of the product's crates that only tests and development tools may enable.
 const TEST_FEATURES: [&str; 2] = ["test-server", "mutations"];
 
 fn is_in_dev(path: &Value) -> bool {
@@ -21,14 +21,14 @@ fn packages() -> Vec<Value> {
     metadata["packages"].as_array().unwrap().clone()
 }
 
-/// The features of a package that enable one of its optional dependencies.
+/// Returns the features of `package` that enable the optional `dependency`.
 fn features_that_enable<'a>(package: &'a Value, dependency: &Value) -> impl Iterator<Item = &'a str> {
     let name = dependency["rename"].as_str().or(dependency["name"].as_str());
-    let is_it =
+    let enables_dependency =
         move |enabled: &Value| enabled.as_str().unwrap().trim_start_matches("dep:").split('/').next() == name;
     let features = package["features"].as_object().unwrap().iter();
     features
-        .filter(move |(_, enabled)| enabled.as_array().unwrap().iter().any(is_it))
+        .filter(move |(_, enabled)| enabled.as_array().unwrap().iter().any(enables_dependency))
         .map(|(name, _)| name.as_str())
 }
 
@@ -53,8 +53,10 @@ fn outside_dev_a_crate_uses_dev_only_for_tests() {
     assert!(uses > 0, "no path is recognised as one in dev/");
 }
 
-/// Cargo builds the shipped packages together and compiles each dependency once, with the features
-/// that any of them asks for: a test server that one program needs would be in all of them.
+/// Checks that no shipped binary depends on test code.
+///
+/// Cargo unifies features across the shipped packages, so a test feature that one binary enables would be
+/// compiled into all of them.
 #[test]
 fn shipped_programs_contain_no_test_code() {
     let tree = Step::cargo()
@@ -85,7 +87,8 @@ fn shipped_programs_contain_no_test_code() {
     }
 }
 
-/// Recompiling Raft would more than double the time of a build after a rule of the chat has changed.
+/// Checks that the log crates do not depend on `chat-state`. Recompiling Raft would more than double the
+/// build time after a change to the state machine.
 #[test]
 fn a_change_of_the_chat_rules_does_not_recompile_the_logs() {
     let dependents =
@@ -101,7 +104,8 @@ fn a_change_of_the_chat_rules_does_not_recompile_the_logs() {
     }
 }
 
-/// `test = false` saves compiling a target a second time, but tests in that target would never run.
+/// Checks that targets with `test = false` contain no tests. The setting saves compile time, but such tests
+/// would never run.
 #[test]
 fn no_test_is_in_a_target_that_is_not_tested() {
     let packages = packages();
@@ -121,7 +125,7 @@ fn no_test_is_in_a_target_that_is_not_tested() {
     }
 }
 
-/// The files that Git tracks. An archive of the sources has none, and nothing can be committed there.
+/// Returns the files that Git tracks, or `None` if the sources are not a Git checkout.
 fn tracked_files() -> Option<Vec<String>> {
     workspace().join(".git").exists().then(|| {
         let git = Step::new("git").args(["-c", "safe.directory=*", "-C"]).args([workspace()]);

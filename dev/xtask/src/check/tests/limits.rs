@@ -1,4 +1,4 @@
-//! Nothing in a run waits for ever.
+//! Tests that hanging tests and commands time out, and that a failure stops the run.
 
 use std::{fs, process::Command, time::Duration};
 
@@ -10,18 +10,19 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(1);
 
-/// Needs cargo-nextest, which `cargo xtask test` installs: the limit is one of its settings.
+/// Checks that the repository's cargo-nextest configuration kills a hanging test. Requires cargo-nextest,
+/// which `cargo xtask test` installs.
 #[test]
 fn a_test_that_hangs_fails_with_its_name() {
-    // It ends at last, or this test would hang as well without a limit.
+    // The sleep is finite, so that this test does not hang if the timeout is broken.
     let library =
         TemporaryCrate::new("#[test] fn hangs() { std::thread::sleep(std::time::Duration::from_secs(60)) }");
     let settings = fs::read_to_string(workspace().join(".config/nextest.toml")).unwrap();
-    let impatient = settings.replace(r#"period = "120s""#, r#"period = "100ms""#);
-    assert_ne!(impatient, settings, "the period of the default profile has changed");
+    let with_short_timeout = settings.replace(r#"period = "120s""#, r#"period = "100ms""#);
+    assert_ne!(with_short_timeout, settings, "the period of the default profile has changed");
     let run = Command::new(env!("CARGO"))
         .args(["nextest", "run", "--profile", "default", "--color", "never", "--config-file"])
-        .arg(library.write_nextest_settings(&impatient))
+        .arg(library.write_nextest_settings(&with_short_timeout))
         .args(library.arguments())
         .output()
         .unwrap();
@@ -30,28 +31,28 @@ fn a_test_that_hangs_fails_with_its_name() {
     assert!(report.lines().any(|line| line.contains("TIMEOUT") && line.ends_with(" hangs")), "{report}");
 }
 
-/// The shell's child keeps the pipe of the output open, so two of the three return only if it is ended too.
+/// Checks that a timeout kills a command's child processes too.
+///
+/// The shell's child keeps the output pipe open, so the cases that capture output return only if that child
+/// is killed.
 #[test]
 fn a_command_that_hangs_is_ended_with_its_children() {
     let hangs = || Step::new("sh").args(["-c", "sleep 600; true"]);
     let error = |step: &dyn Fn() -> anyhow::Result<()>| {
-        Ok(format!("{:#}", Parts::default().run("a part", LIMIT, step).unwrap_err()))
+        Ok(format!("{:#}", Parts::default().run("a step", LIMIT, step).unwrap_err()))
     };
     let (foreground, background) =
         side_by_side(|| error(&|| hangs().run()), || error(&|| hangs().run())).unwrap();
     let with_output = error(&|| hangs().output().map(drop)).unwrap();
     for error in [foreground, background, with_output] {
-        assert!(
-            error.ends_with("`sh -c sleep 600; true` did not end within its time limit of 1 s"),
-            "{error}"
-        );
+        assert!(error.ends_with("`sh -c sleep 600; true` timed out after 1 s"), "{error}");
     }
 }
 
 #[test]
 fn a_failure_in_one_row_stops_the_other_with_its_cause() {
-    let parts = Parts::default();
-    parts.run("lints", SHORT, || Step::new("false").run()).unwrap_err();
-    let error = parts.run::<()>("the cluster", SHORT, || panic!("the part has started")).unwrap_err();
+    let runner = Parts::default();
+    runner.run("lints", SHORT, || Step::new("false").run()).unwrap_err();
+    let error = runner.run::<()>("the cluster", SHORT, || panic!("the step has started")).unwrap_err();
     assert!(error.to_string().starts_with("lints, after "), "{error}");
 }

@@ -1,4 +1,4 @@
-//! Every file that ARCHITECTURE.md or a module comment mentions exists.
+//! Tests that every file mentioned in ARCHITECTURE.md or in a module comment exists.
 
 use std::{fs, path::Path};
 
@@ -7,15 +7,15 @@ use super::{sources, workspace};
 #[test]
 fn the_paths_in_the_map_exist() {
     let map = read(&workspace().join("ARCHITECTURE.md"));
-    let mut folder = workspace();
+    let mut directory = workspace();
     let mut missing = Vec::new();
     for name in paths_in(&map) {
-        // A bare file name is in the folder of the path before it.
-        let path = if name.contains('/') { workspace().join(name) } else { folder.join(name) };
+        // A bare file name is relative to the directory of the preceding path.
+        let path = if name.contains('/') { workspace().join(name) } else { directory.join(name) };
         if !path.exists() {
             missing.push(name);
         }
-        folder = if name.ends_with('/') { path } else { path.with_file_name("") };
+        directory = if name.ends_with('/') { path } else { path.with_file_name("") };
     }
     assert!(paths_in(&map).count() > 50, "the map names its paths in backticks");
     assert!(missing.is_empty(), "ARCHITECTURE.md names paths that do not exist: {missing:?}");
@@ -31,15 +31,15 @@ fn the_files_in_the_heads_of_modules_exist() {
     {
         let text = read(&file);
         let head: String = text.lines().take_while(|line| line.starts_with("//!")).collect();
-        let places = [workspace(), file.with_file_name(""), file.with_extension("")];
+        let directories = [workspace(), file.with_file_name(""), file.with_extension("")];
         for name in paths_in(&head).filter(|name| name.ends_with(".rs")) {
             named += 1;
-            if !places.iter().any(|place| place.join(name).exists()) {
+            if !directories.iter().any(|directory| directory.join(name).exists()) {
                 missing.push(format!("{}: {name}", file.display()));
             }
         }
     }
-    assert!(named > 50, "the heads of modules name their files in backticks");
+    assert!(named > 50, "module comments list their files in backticks");
     assert!(missing.is_empty(), "these files do not exist: {missing:#?}");
 }
 
@@ -59,7 +59,7 @@ fn read(file: &Path) -> String {
     fs::read_to_string(file).unwrap_or_else(|error| panic!("cannot read {}: {error}", file.display()))
 }
 
-/// The words in backticks that are names of files or folders.
+/// Returns the backtick-quoted words in `text` that look like file or directory paths.
 fn paths_in(text: &str) -> impl Iterator<Item = &str> {
     let is_path = |word: &&str| {
         let is_file = [".rs", ".js", ".css", ".md"].iter().any(|ending| word.ends_with(ending));

@@ -1,4 +1,4 @@
-//! A failed run ends with the command that repeats the failed tests.
+//! Tests that a failed run prints the command that reruns the failed tests.
 
 use std::{fs, process::Command};
 
@@ -35,12 +35,12 @@ fn the_failed_rust_tests_are_found_in_the_report_of_nextest() {
 
 #[test]
 fn the_error_ends_with_the_command_for_the_check_that_failed_first() {
-    let parts = Parts::default();
+    let runner = Parts::default();
     let fail = || Err(FailedTests::add_to(anyhow!("exit status 1"), vec!["talk".into(), "search".into()]));
-    let first = parts.run_check("test --only browser", || parts.run("browser", SHORT, fail));
-    let second = parts.run_check("test --only cluster", || parts.run("cluster", SHORT, || Ok(())));
+    let first = runner.run_check("test --only browser", || runner.run("browser", SHORT, fail));
+    let second = runner.run_check("test --only cluster", || runner.run("cluster", SHORT, || Ok(())));
     for outcome in [first, second] {
-        let error = parts.conclude(outcome).unwrap_err().to_string();
+        let error = runner.conclude(outcome).unwrap_err().to_string();
         assert!(error.ends_with("To repeat what failed:\n  test --only browser talk search"), "{error}");
     }
 }

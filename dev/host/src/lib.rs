@@ -1,5 +1,5 @@
-//! The developer's host, as `xtask`, `devcluster` and `e2e` use it: root privileges through sudo, Debian
-//! packages, and waits that allow for a slow host.
+//! Host utilities shared by `xtask`, `devcluster` and `e2e`: root privileges through sudo, Debian package
+//! installation, and timeouts that tolerate a slow host.
 
 pub mod packages;
 mod patience;

@@ -9,13 +9,15 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::root;
 
-/// Time limit for an installation with its downloads, as `timeout` reads it.
+/// Timeout for an installation, including downloads, in the syntax of the `timeout` command.
 const DEADLINE: &str = "30m";
 
-/// Installs packages, through sudo if necessary. An entry can name several, separated by spaces.
+/// Installs Debian packages, through sudo if necessary. Each element may list several packages, separated by
+/// spaces.
 ///
 /// # Errors
-/// If that is impossible or fails. The error has the command that installs them.
+/// Fails if apt-get is missing or fails, or if root is unavailable. The error explains how to install the
+/// packages manually.
 pub fn install(packages: &[&str]) -> Result<()> {
     let names = packages.join(" ");
     if root::find("apt-get").is_none() {
@@ -29,19 +31,19 @@ pub fn install(packages: &[&str]) -> Result<()> {
     })
 }
 
-/// Downloads the lists of packages, which a new system lacks.
+/// Runs `apt-get update`. A freshly installed system has no package lists.
 ///
 /// # Errors
-/// If there is no root, or apt-get fails.
+/// Fails if root is unavailable or apt-get fails.
 pub fn update_lists() -> Result<()> {
-    apt("to download the lists of Debian's packages", "")
+    apt("to download the Debian package lists", "")
 }
 
 fn apt(purpose: &str, names: &str) -> Result<()> {
     root::obtain(purpose)?;
     let mut script = Command::new("sh");
     script.args(["-c", include_str!("packages.sh"), "packages", DEADLINE]).args(names.split_whitespace());
-    // Standard output is the result of some commands, such as the path of a program.
+    // Redirect to stderr, because some callers print their result, such as a path, to stdout.
     let status = root::elevated(script).stdin(Stdio::null()).stdout(io::stderr()).status()?;
     ensure!(status.success(), "apt-get failed or took longer than {DEADLINE} ({status})");
     Ok(())

@@ -1,4 +1,4 @@
-//! The rule by which a wait ends: after a time without progress, or at its deadline.
+//! A timeout that is extended as long as an operation makes progress.
 
 use std::{
     collections::BTreeSet,
@@ -7,33 +7,35 @@ use std::{
 
 use anyhow::{Result, ensure};
 
-/// Decides how long one wait goes on. A fixed time limit would be too short for a slow host, or too long
-/// for a fault.
+/// A timeout that expires when an operation stops making progress, or after [`Self::MAX_WAIT`].
+///
+/// A fixed timeout would be either too short for a slow host or too slow to detect a failure.
 #[derive(Debug)]
 pub struct Patience {
     started: Instant,
     observed: Instant,
-    /// Time without work since the last new state.
+    /// Idle time accumulated since the operation last made progress.
     stalled: Duration,
     max_stalled: Duration,
     states: BTreeSet<String>,
 }
 
 impl Patience {
-    /// Time limit of a whole wait, whatever its progress.
+    /// Maximum total duration of a wait, even if the operation keeps making progress.
     pub const DEADLINE: Duration = Duration::from_secs(20 * 60);
 
-    /// Begins a wait that ends after `max_stalled` without progress.
+    /// Creates a timeout that expires after `max_stalled` without progress.
     #[must_use]
     pub fn new(max_stalled: Duration, now: Instant) -> Self {
         Self { started: now, observed: now, stalled: Duration::ZERO, max_stalled, states: BTreeSet::new() }
     }
 
-    /// Notes the state of what is awaited. A state is progress if it is new in more than its digits, which
-    /// are often times and ports.
+    /// Records the operation's current state. A state that has not been seen before counts as progress.
+    ///
+    /// Digits are ignored when comparing states, because they are often timestamps or port numbers.
     ///
     /// # Errors
-    /// If the wait must end.
+    /// Fails if the timeout has expired.
     pub fn observe(&mut self, state: &str, now: Instant) -> Result<()> {
         self.stalled += now - self.observed;
         self.observed = now;
@@ -46,8 +48,8 @@ impl Patience {
         Ok(())
     }
 
-    /// Notes that the awaited processes were working since the last observation, so that this time does
-    /// not count as a stall.
+    /// Records that the operation was busy since the last observation, so that this time does not count as
+    /// stalled.
     pub fn excuse(&mut self, now: Instant) {
         self.observed = now;
     }
@@ -57,16 +59,17 @@ impl Patience {
 mod tests {
     use super::*;
 
-    /// Observes once a second. Returns the second and the reason at which the wait ends.
+    /// Observes the state once per second. Returns the second in which the timeout expires, and the error
+    /// message.
     fn end(state: impl Fn(u64) -> String, is_working: impl Fn(u64) -> bool) -> (u64, String) {
         let start = Instant::now();
-        let mut patience = Patience::new(Duration::from_secs(120), start);
+        let mut timeout = Patience::new(Duration::from_secs(120), start);
         let ends = |second| {
             let now = start + Duration::from_secs(second);
             if is_working(second) {
-                patience.excuse(now);
+                timeout.excuse(now);
             }
-            patience.observe(&state(second), now).err().map(|error| (second, error.to_string()))
+            timeout.observe(&state(second), now).err().map(|error| (second, error.to_string()))
         };
         (0..10_000).find_map(ends).expect("every wait ends")
     }

@@ -17,14 +17,16 @@ use std::{
 
 use anyhow::{Result, anyhow};
 
-/// Tells a tool that its caller has asked for root: [`GRANTED`], or the reason why there is none.
+/// Environment variable that passes the result of the sudo request to child processes. Its value is
+/// [`GRANTED`], or the reason why root is unavailable.
 const ANSWER_VARIABLE: &str = "CHATROOM_ROOT";
 const GRANTED: &str = "granted";
 
-/// Interval at which sudo's timestamp is renewed. It expires after 5 or 15 minutes by default.
+/// Interval at which sudo's cached credentials are refreshed. By default they expire after 5 or 15 minutes.
 const RENEW_EVERY: Duration = Duration::from_secs(30);
 
-/// Variables that commands keep as root, in upper or lower case: the way to package mirrors, and logging.
+/// Proxy, CA and logging environment variables that are preserved through sudo. Names are matched
+/// case-insensitively.
 const KEPT_VARIABLES: [&str; 8] = [
     "HTTP_PROXY",
     "HTTPS_PROXY",
@@ -41,63 +43,72 @@ const SYSTEM_PATH: [&str; 3] = ["/usr/local/sbin", "/usr/sbin", "/sbin"];
 
 static ANSWER: OnceLock<String> = OnceLock::new();
 
-/// Whether this process runs as root.
+/// Returns whether this process runs as root.
 pub fn is_root() -> bool {
     static IS_ROOT: OnceLock<bool> = OnceLock::new();
     *IS_ROOT.get_or_init(|| Command::new("id").arg("-u").output().is_ok_and(|id| id.stdout == b"0\n"))
 }
 
-/// User and group id of the user for whom sudo has started this process as root.
+/// Returns the UID and GID of the user who ran this process through sudo, or `None` if it was not run through
+/// sudo.
 pub fn sudo_user() -> Option<(u32, u32)> {
     let id = |name| env::var(name).ok()?.parse().ok();
     id("SUDO_UID").zip(id("SUDO_GID")).filter(|&(user, _)| user != 0 && is_root())
 }
 
-/// The user who has typed `sudo` before this tool, if this file or directory is theirs. What the tool would
-/// build or download would then belong to root, and be out of their reach.
+/// Returns the UID of the owner of `path` if that user ran this tool with `sudo` manually.
+///
+/// Callers reject such an invocation, because it would leave root-owned build output and downloads that the
+/// user cannot modify.
 pub fn needless_sudo(path: &Path) -> Option<u32> {
     let (user, _) = sudo_user().filter(|_| !was_asked_by_caller())?;
     fs::metadata(path).is_ok_and(|file| file.uid() == user).then_some(user)
 }
 
-/// Makes sure that [`elevated`] commands run without a question until this process ends. The first call
-/// prints the purpose, which continues "Root is needed", and lets sudo ask for the password. Later calls,
-/// also those of tools that were started with [`pass_on_answer`], get the same answer.
+/// Obtains root privileges, so that [`elevated`] commands run without a password prompt until this process
+/// exits.
+///
+/// The first call prints "Root is needed {purpose}" and lets sudo prompt for the password. Later calls return
+/// the same result, also in child processes that were set up with [`forward_sudo_result`].
 ///
 /// # Errors
-/// If sudo is missing or refuses.
+/// Fails if sudo is missing or denies the request.
 pub fn obtain(purpose: &str) -> Result<()> {
     if is_root() {
         return Ok(());
     }
     match ANSWER.get_or_init(|| env::var(ANSWER_VARIABLE).unwrap_or_else(|_| ask(purpose))).as_str() {
         GRANTED => Ok(()),
-        refusal => Err(anyhow!("root is needed {purpose}, but {refusal}")),
+        reason => Err(anyhow!("root is needed {purpose}, but {reason}")),
     }
 }
 
-/// Whether this process is root or has obtained it. Never asks.
+/// Returns whether this process runs as root or has obtained root through sudo. Never prompts for a password.
 pub fn is_granted() -> bool {
     is_root() || ANSWER.get().is_some_and(|answer| answer == GRANTED)
 }
 
-/// Whether a tool of this project has started this process after [`obtain`].
+/// Returns whether a parent process has already requested root with [`obtain`].
 pub fn was_asked_by_caller() -> bool {
     env::var_os(ANSWER_VARIABLE).is_some()
 }
 
-/// Keeps a tool of this project from asking for root again.
+/// Passes the result of the sudo request to a child process, so that the child does not prompt again.
 pub fn pass_on_answer(command: &mut Command) {
     command.envs(ANSWER.get().map(|answer| (ANSWER_VARIABLE, answer)));
 }
 
-/// The same program with its arguments, variables and directory, run as root. Standard streams must be set
-/// afterwards. Of the inherited variables, sudo keeps only PATH and those for proxies, CAs and logging.
+/// Wraps `command` in sudo, unless this process already runs as root.
+///
+/// The arguments, working directory and explicitly set environment variables are preserved. Of the inherited
+/// variables, only `PATH` and the proxy, CA and logging variables are preserved. Configure stdio on the
+/// returned command.
 pub fn elevated(command: Command) -> Command {
     if is_root() { command } else { through_sudo(&command, env::vars_os().map(|(name, _)| name)) }
 }
 
-/// Path of a program that an [`elevated`] command can run, or the path itself if it is absolute and exists.
+/// Searches for an executable in the `PATH` that [`elevated`] commands use. An absolute path is returned
+/// unchanged if the file exists.
 pub fn find(program: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     let path = if is_root() { path } else { with_system_path(path) };
@@ -108,17 +119,17 @@ fn ask(purpose: &str) -> String {
     if find("sudo").is_none() {
         return "sudo is not installed".to_owned();
     }
-    eprintln!("Root is needed {purpose}. Only that runs through sudo.");
+    eprintln!("Root is needed {purpose}. Only the commands that need root run through sudo.");
     // `sudo --validate` would ask for a password even where a NOPASSWD rule allows every command.
     if !Command::new("sudo").arg("true").stdin(Stdio::null()).status().is_ok_and(|status| status.success()) {
-        return "sudo has refused it".to_owned();
+        return "sudo denied the request".to_owned();
     }
     thread::spawn(|| {
         loop {
             thread::sleep(RENEW_EVERY);
             let mut renew = Command::new("sudo");
             renew.args(["--non-interactive", "true"]);
-            // After a failure, such as a suspended laptop, the next command asks again.
+            // If the refresh fails, for example after a suspend, the next command prompts again.
             drop(renew.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status());
         }
     });
@@ -129,7 +140,8 @@ fn through_sudo(command: &Command, inherited: impl Iterator<Item = OsString>) ->
     let mut sudo = Command::new("sudo");
     // Programs such as kubectl write caches into the home directory.
     sudo.arg("--set-home");
-    // By name, since a proxy's address can contain a password, and every user can read arguments.
+    // Pass these variables by name only: a proxy URL can contain a password, and every user can read process
+    // arguments.
     let kept: Vec<_> = inherited
         .filter_map(|name| name.into_string().ok())
         .filter(|name| KEPT_VARIABLES.contains(&name.to_uppercase().as_str()))

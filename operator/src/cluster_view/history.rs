@@ -1,5 +1,8 @@
-//! Interprets the chat nodes' reports on split history: which members store each shard's history, which
-//! copies are in progress, and whether the history fits on the volumes.
+//! Interprets what the chat nodes report about split history, where each member stores the message history of
+//! only some shards.
+//!
+//! Determines which members store each shard's history, which copies are in progress, and whether the history
+//! fits on the volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +25,7 @@ impl<'a> ClusterView<'a> {
         self.node_of(id)?.cluster()?.history.as_deref()
     }
 
-    /// Returns each member that reports stored history, together with that report, ordered by StatefulSet
-    /// ordinal.
+    /// Returns each member's report of the message history that it stores, ordered by StatefulSet ordinal.
     pub fn history_reports(&self) -> impl Iterator<Item = (&'a Member, &'a StoredHistory)> {
         self.nodes
             .iter()
@@ -34,10 +36,10 @@ impl<'a> ClusterView<'a> {
         self.stored_history(id).is_some_and(|stored| stored.shard(shard).extent != HistoryExtent::Whole)
     }
 
-    /// Returns the live members that store the complete history of a shard.
+    /// Returns the live members that store the complete message history of a shard.
     ///
-    /// A member that is still starting or unreachable is assumed to have the history if it is a voter and the
-    /// shard's leader has the history.
+    /// A member that is starting or unreachable cannot report its history. Such a member is included if it is
+    /// a voter and the shard's leader has the history.
     fn members_with_history(&self, group: &'a Group) -> impl Iterator<Item = &'a Member> {
         self.members().iter().filter(move |member| {
             let status = self.node_of(&member.id).and_then(ClusterNode::status);
@@ -51,8 +53,10 @@ impl<'a> ClusterView<'a> {
         self.members_with_history(group).map(|member| &member.host).collect::<BTreeSet<_>>().len()
     }
 
-    /// Returns a voter that has not copied the shard's history yet, for example after a restore. Returns
-    /// `None` if no member has the history, because there is then nothing to copy.
+    /// Returns the ID of a voter that has not copied the shard's message history yet, for example after a
+    /// restore.
+    ///
+    /// Returns `None` if no member has the history, because there is nothing to copy.
     pub(super) fn voter_without_history(&self, group: &'a Group) -> Option<&'a String> {
         let voter = group.voters.iter().find(|id| self.lacks_history(id, group.shard))?;
         self.members_with_history(group).next().map(|_| voter)
@@ -68,8 +72,9 @@ impl<'a> ClusterView<'a> {
         self.groups.values().filter(is_missing).map(|group| group.shard).collect()
     }
 
-    /// Returns whether any shard has too few voters that store its history. Pod readiness does not show this,
-    /// because pods are ready while they copy history.
+    /// Returns whether any shard has too few voters that store its message history.
+    ///
+    /// Pod readiness does not show this, because pods are ready while they copy history.
     pub fn awaits_history(&self, stateful: &Stateful) -> bool {
         self.history_reports().next().is_some()
             && self.groups.values().any(|group| {
@@ -78,8 +83,8 @@ impl<'a> ClusterView<'a> {
             })
     }
 
-    /// Pairs each shard with the size of its history in bytes, using the largest size that any member
-    /// reports.
+    /// Returns `(shard, history size in bytes)` for each of `shards`. If members report different sizes, the
+    /// largest is used.
     pub fn history_sizes(&self, shards: impl IntoIterator<Item = u16>) -> Vec<(u16, u64)> {
         let size =
             |shard| self.history_reports().map(|(_, stored)| stored.shard(shard).bytes).max().unwrap_or(0);
@@ -92,7 +97,7 @@ impl<'a> ClusterView<'a> {
             let shards =
                 Some(stored.shards_with(HistoryExtent::Copying)).filter(|shards| !shards.is_empty())?;
             let space = if stored.shortfall(self.history_sizes(shards.clone())) > 0 {
-                ", and is short of space for it: raise spec.mode.stateful.storage.size, or add nodes"
+                ", but is short of space: increase spec.mode.stateful.storage.size or add nodes"
             } else {
                 ""
             };
@@ -102,8 +107,9 @@ impl<'a> ClusterView<'a> {
         (!copies.is_empty()).then(|| copies.join("; "))
     }
 
-    /// Checks whether the history would fit on the remaining members if `leaving` were removed. Returns a
-    /// message for the user if it would not fit, and `None` otherwise.
+    /// Checks that the message history would fit on the remaining members if `leaving` were removed.
+    ///
+    /// Returns an error message for the user if the history would not fit.
     pub fn space_shortage_without(&self, leaving: &[&Member], stateful: &Stateful) -> Option<String> {
         let staying = self.members().iter().filter(|member| !leaving.contains(member));
         let candidates: BTreeMap<_, _> = staying
@@ -112,11 +118,12 @@ impl<'a> ClusterView<'a> {
             })
             .collect();
         let groups = || self.groups.values().filter(|group| group.shard != DIRECTORY_SHARD);
-        let present: Vec<_> = groups().map(|group| group.voters.iter().collect()).collect();
-        let placed =
-            even_placement::voters(&present, &candidates, |members| members.min(stateful.voters().into()));
+        let current_voters: Vec<_> = groups().map(|group| group.voters.iter().collect()).collect();
+        let planned_voters = even_placement::voters(&current_voters, &candidates, |members| {
+            members.min(stateful.voters().into())
+        });
         let shards_of = |member: &Member| {
-            let own = groups().zip(&placed).filter(|(_, voters)| voters.contains(&member.id));
+            let own = groups().zip(&planned_voters).filter(|(_, voters)| voters.contains(&member.id));
             own.map(|(group, _)| group.shard).collect()
         };
         let size = self.required_volume_size(stateful, shards_of)?;
@@ -126,8 +133,10 @@ impl<'a> ClusterView<'a> {
         ))
     }
 
-    /// Returns the volume size that is required if each member stores the shards given by `shards_of`.
-    /// Returns `None` if the current volumes are large enough.
+    /// Returns the volume size needed to store the message history, or `None` if the current volumes are
+    /// large enough.
+    ///
+    /// `shards_of` returns the shards whose history a member would store.
     pub fn required_volume_size(
         &self,
         stateful: &Stateful,

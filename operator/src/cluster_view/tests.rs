@@ -68,17 +68,17 @@ impl Fixture {
         fixture
     }
 
-    /// Modifies the cluster report of the chat node with ordinal `at`.
-    fn edit_report(&mut self, at: usize, change: impl FnOnce(&mut Cluster)) {
-        let Some(NodeView::Reported(status)) = self.observed.nodes.get_mut(&format!("lounge-{at}-uid"))
+    /// Modifies the Raft status that the chat node with the given ordinal reports.
+    fn edit_report(&mut self, ordinal: usize, change: impl FnOnce(&mut Cluster)) {
+        let Some(NodeView::Reported(status)) = self.observed.nodes.get_mut(&format!("lounge-{ordinal}-uid"))
         else {
             panic!("the node has no report");
         };
         change(status.cluster.as_mut().unwrap());
     }
 
-    fn make_unreachable(&mut self, at: usize) {
-        self.observed.nodes.insert(format!("lounge-{at}-uid"), NodeView::Unreachable("gone".into()));
+    fn make_unreachable(&mut self, ordinal: usize) {
+        self.observed.nodes.insert(format!("lounge-{ordinal}-uid"), NodeView::Unreachable("gone".into()));
     }
 
     fn cluster_view(&self) -> ClusterView<'_> {
@@ -96,7 +96,7 @@ impl Fixture {
 
 #[test]
 fn tolerated_failures_keep_quorum_in_every_shard() {
-    for (failures, hosts, survived) in [
+    for (failures, hosts, tolerated) in [
         (0, &["a"][..], 0),
         (1, &["a", "b", "c"], 1),
         (1, &["a", "a", "b"], 0),
@@ -107,7 +107,7 @@ fn tolerated_failures_keep_quorum_in_every_shard() {
         (2, &["a", "a", "a", "b", "c"], 0),
     ] {
         let fixture = Fixture::new(failures, hosts);
-        assert_eq!(fixture.tolerated_failures(), Some(survived), "{hosts:?}");
+        assert_eq!(fixture.tolerated_failures(), Some(tolerated), "{hosts:?}");
         assert_eq!(fixture.redundancy_gap(), "", "{hosts:?}");
     }
 }

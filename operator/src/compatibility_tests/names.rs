@@ -20,8 +20,10 @@ fn metrics_of_every_release_keep_their_names_types_and_labels() {
     released::check("metrics/operator.txt", &name_lists::metrics(&metrics.text()), name_lists::removed);
 }
 
-/// Checks that released condition types, reasons, events and labels still appear as string literals in the
-/// sources. There is no central list of them, and running the operator would produce only a few.
+/// Checks that released condition types, reasons, events and labels have not been renamed.
+///
+/// The test searches the sources for string literals, because there is no central list of these names and
+/// running the operator would produce only a few.
 #[test]
 fn conditions_events_labels_and_annotations_of_every_release_keep_their_names() {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
@@ -37,7 +39,7 @@ fn conditions_events_labels_and_annotations_of_every_release_keep_their_names() 
             .collect()
     };
     let lines = |names: BTreeSet<String>| names.into_iter().map(|name| name + "\n").collect::<String>();
-    let today = lines(literals_in("", |_| true));
+    let current = lines(literals_in("", |_| true));
     let reasons = &literals_in("report", is_reason) | &literals_in("experiments/status.rs", is_reason);
     for (sample, names) in [
         ("conditions-and-events.txt", reasons),
@@ -46,7 +48,7 @@ fn conditions_events_labels_and_annotations_of_every_release_keep_their_names() 
             literals_in("names.rs", |word| word.contains('/') && !word.contains([' ', ':'])),
         ),
     ] {
-        released::check(sample, &lines(names), |released, _| name_lists::removed(released, &today));
+        released::check(sample, &lines(names), |released, _| name_lists::removed(released, &current));
     }
 }
 
@@ -61,9 +63,9 @@ fn files(path: &Path) -> Vec<PathBuf> {
         return vec![path.to_owned()];
     }
     let entries = fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
-    let is_of_tests = |path: &PathBuf| {
+    let is_test_code = |path: &PathBuf| {
         path.file_stem()
             .is_some_and(|name| name == "tests" || name == "testing" || name == "compatibility_tests")
     };
-    entries.filter(|path| !is_of_tests(path)).flat_map(|path| files(&path)).collect()
+    entries.filter(|path| !is_test_code(path)).flat_map(|path| files(&path)).collect()
 }

@@ -36,8 +36,8 @@ fn rooms_of_every_release_are_still_built_as_they_were() {
                     programs.version
                 );
             }
-            let changed = |released: &str, today: &str| {
-                let changed = data::changed(&data::yaml(released), &data::yaml(today));
+            let changed = |released: &str, current: &str| {
+                let changed = data::changed(&data::yaml(released), &data::yaml(current));
                 changed.into_iter().map(|(key, what)| format!("{key}: {what}")).collect()
             };
             assert!(
@@ -53,17 +53,18 @@ fn rooms_of_every_release_are_still_built_as_they_were() {
     }
 }
 
-/// Saves the current example manifests as this version's samples, if the test run is recording samples.
+/// Saves the example manifests as compatibility samples for this release. Does nothing unless the test run is
+/// recording samples.
 fn save_examples(release: &Release) {
     for (path, text) in generate::files().unwrap() {
         if let Some(name) = path.to_str().and_then(|path| path.strip_prefix("manifests/examples/")) {
-            let (_made_by, example) = text.split_once('\n').unwrap();
+            let (_header, example) = text.split_once('\n').unwrap();
             release.write(&format!("rooms/{name}"), example);
         }
     }
 }
 
-/// Parses a manifest into the room that the API server would store.
+/// Parses a ChatRoom manifest, and adds the namespace and UID that the API server would assign.
 fn read(manifest: &str) -> ChatRoom {
     let mut room: ChatRoom = serde_yaml::from_str(manifest).unwrap();
     room.metadata.namespace = Some("default".into());
@@ -71,7 +72,7 @@ fn read(manifest: &str) -> ChatRoom {
     room
 }
 
-/// Returns all objects that the operator builds for a room.
+/// Returns all Kubernetes objects that the operator builds for a room, as JSON.
 fn objects(room: &Room) -> Vec<Value> {
     let build_inputs = BuildInputs {
         revision: 1,
@@ -130,8 +131,10 @@ fn without_values(mut secret: Secret) -> Secret {
     secret
 }
 
-/// Lists the properties of the objects that users rely on or that Kubernetes treats as immutable: names,
-/// labels, selectors, ports and keys.
+/// Lists the object properties that must not change between releases: names, labels, selectors, ports and
+/// keys.
+///
+/// Users rely on these properties, or Kubernetes treats them as immutable.
 fn stable_properties(objects: &[Value]) -> String {
     const WITH_VALUE: [&str; 11] = [
         "metadata.labels.",
@@ -146,22 +149,23 @@ fn stable_properties(objects: &[Value]) -> String {
         "spec.template.spec.containers[].name",
         "spec.volumeClaimTemplates[].metadata.name",
     ];
-    /// Path prefixes whose values are omitted, because they are hashes or secrets.
+    /// Prefixes of the field paths that are listed without their values, because the values are hashes or
+    /// secrets.
     const WITHOUT_VALUE: [&str; 4] =
         ["data.", "metadata.annotations.", "spec.template.metadata.annotations.", "stringData."];
-    let mut facts = String::new();
+    let mut properties = String::new();
     for object in objects {
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let id = format!("{} {}", text(&object["kind"]), text(&object["metadata"]["name"]));
-        facts += &format!("{id}\n");
+        properties += &format!("{id}\n");
         for (path, value) in data::leaves(object) {
             let path = data::without_indexes(&path);
             if WITH_VALUE.iter().any(|part| path.starts_with(part)) {
-                facts += &format!("{id} {path}={}\n", text(value));
+                properties += &format!("{id} {path}={}\n", text(value));
             } else if WITHOUT_VALUE.iter().any(|part| path.starts_with(part)) {
-                facts += &format!("{id} {path}\n");
+                properties += &format!("{id} {path}\n");
             }
         }
     }
-    facts
+    properties
 }

@@ -24,11 +24,11 @@ use crate::{
     reason::{ReasonAndMessage, kubectl_command},
 };
 
-/// Time within which a pod normally pulls its image and mounts its volumes. A pod that still waits for
-/// volumes after this time is reported.
+/// Time that a pod is given to pull its image and mount its volumes. A pod that is still waiting for volumes
+/// after this time is reported as stuck.
 const POD_START_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
-/// Maximum tolerated clock skew. A backup dated further in the future is not trusted, because it would hide
-/// backups taken after it.
+/// Maximum time by which a backup's timestamp may lie in the future. A later timestamp is not trusted,
+/// because it would hide newer backups.
 const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(5);
 const MAX_ERROR_BYTES: usize = 1_000;
 
@@ -104,19 +104,21 @@ pub(super) fn backed_up_condition(
     let is_known = failure.is_some() || !observed.backups.is_incomplete;
     let failure = failure
         .or_else(|| is_overdue.then(|| deadline::overdue_reason(chat_room, last.as_ref(), observed, now)));
-    let old_destination =
-        last.as_ref().and_then(|last| last.destination.clone()).filter(|place| *place != spec.to.describe());
+    let old_destination = last
+        .as_ref()
+        .and_then(|last| last.destination.clone())
+        .filter(|destination| *destination != spec.to.describe());
     let mut last_text = last.as_ref().map_or_else(
         || "there is no backup yet".to_owned(),
         |last| format!("the last good backup is {}, taken at {}", last.name, last.taken_at.0),
     );
-    last_text.extend(
-        old_destination.as_ref().map(|place| format!(", in {place}, which spec.backup.to no longer names")),
-    );
+    last_text.extend(old_destination.as_ref().map(|destination| {
+        format!(", in {destination}, which is no longer the destination in spec.backup.to")
+    }));
     last_text.extend(cron.ok().and_then(|cron| deadline::daylight_saving_caveat(spec, &cron, now)));
     let cron_job = names::backup(&chat_room.name_any());
     // An earlier Job of the same name may still exist.
-    let take_one = kubectl_command(
+    let backup_command = kubectl_command(
         &observed.namespace,
         &format!("create job {cron_job}-$(date +%s) --from cronjob/{cron_job}"),
     );
@@ -124,19 +126,23 @@ pub(super) fn backed_up_condition(
     let (status, reason, message) = match (&failure, last.filter(|_| old_destination.is_none())) {
         (Some(ReasonAndMessage { reason, message }), _) => {
             let status = if is_known { ConditionStatus::False } else { ConditionStatus::Unknown };
-            let can_take_one = observed.backups.objects.cron_job.is_some() && !observed.pods.is_empty();
-            let remedy = if can_take_one { format!(". To take one: {take_one}") } else { String::new() };
+            let can_back_up = observed.backups.objects.cron_job.is_some() && !observed.pods.is_empty();
+            let remedy = if can_back_up {
+                format!(". To take a backup now, run {backup_command}")
+            } else {
+                String::new()
+            };
             (status, reason.as_str(), format!("{message}; {last_text}{remedy}"))
         }
         (None, None) => (
             ConditionStatus::Unknown,
             condition_types::NO_BACKUP_YET,
-            format!("{last_text}. To take one now: {take_one}"),
+            format!("{last_text}. To take a backup now, run {backup_command}"),
         ),
         (None, Some(LastBackup { not_deleted: Some(why), .. })) => (
             ConditionStatus::True,
             condition_types::EXPIRED_BACKUPS_KEPT,
-            format!("{last_text}; expired backups are still there: {why}"),
+            format!("{last_text}; expired backups could not be deleted: {why}"),
         ),
         (None, Some(_)) => (ConditionStatus::True, condition_types::BACKUP_STORED, last_text),
     };
@@ -159,7 +165,8 @@ fn schedule_failure(
     match cron {
         Err(problem) => return failed(format!("spec.backup.{problem}")),
         Ok(cron) if cron.next_after(now).is_none() => {
-            let message = "spec.backup.schedule never comes: name a day that its months have";
+            let message =
+                "spec.backup.schedule matches no date: choose a day that exists in the scheduled months";
             return Some(ReasonAndMessage::new(condition_types::SCHEDULE_NEVER_COMES, message));
         }
         Ok(_) => {}
@@ -170,16 +177,16 @@ fn schedule_failure(
     let cron_job = names::backup(&chat_room.name_any());
     if observed.backups.objects.cron_job.is_none() && (chat_room.spec.paused || outcome.is_none()) {
         let why = if chat_room.spec.paused { "spec.paused is true" } else { "the room is Stalled" };
-        return failed(format!("CronJob {cron_job} does not exist, and is not created while {why}"));
+        return failed(format!("CronJob {cron_job} does not exist, and will not be created while {why}"));
     }
     failed(format!(
-        "Kubernetes creates no Job for CronJob {cron_job}: {}",
+        "Kubernetes cannot create a Job for CronJob {cron_job}: {}",
         observed.backups.job_creation_error.as_ref()?
     ))
 }
 
-/// Returns the problem of the latest backup Job that has failed or is stuck. Only Jobs after the last
-/// successful one are considered.
+/// Returns the error of the most recent backup Job that has failed or is stuck. Jobs older than the last
+/// successful Job are ignored.
 fn job_failure(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Option<ReasonAndMessage> {
     let mut since_success = observed.backups.runs.iter().rev().take_while(|run| !run.has_succeeded());
     since_success.find_map(|run| {
@@ -189,8 +196,9 @@ fn job_failure(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Opt
     })
 }
 
-/// Returns the error with which a timed-out Job's attempts had been failing. Kubernetes deletes the pod on
-/// timeout, so the error is recovered from the previous `BackedUp` message.
+/// Returns the last error that a backup Job reported before it timed out.
+///
+/// Kubernetes deletes the pod on timeout, so the error is parsed from the previous `BackedUp` message.
 fn cause_before_timeout(chat_room: &ChatRoom, run: &JobRun) -> Option<String> {
     let old = condition_types::find(&chat_room.status.as_ref()?.conditions, condition_types::BACKED_UP)?;
     let (cause, _last_backup) =
@@ -206,8 +214,7 @@ fn cause_before_timeout(chat_room: &ChatRoom, run: &JobRun) -> Option<String> {
     jobs::has_timed_out(&run.job).then(|| format!("{cause}{timeout}"))
 }
 
-/// Returns the reason and message for a room whose nodes are waiting for a restore that is running or has
-/// failed.
+/// Describes a running or failed restore that the room's chat nodes are waiting for.
 pub(super) fn restore_progress(observed: &Observed, now: Timestamp) -> ReasonAndMessage {
     let run = observed.backups.restore.as_ref();
     let lost = run.and_then(|run| run.pods.iter().find(|pod| pods::is_lost(pod, now)));
@@ -217,22 +224,23 @@ pub(super) fn restore_progress(observed: &Observed, now: Timestamp) -> ReasonAnd
     match lost.or_else(|| job_problem(current?, "spec.restore", now)) {
         Some(problem) => ReasonAndMessage::new(
             condition_types::RESTORE_FAILED,
-            format!("{problem}. The restore is tried again, and at once when spec.restore changes"),
+            format!("{problem}. The restore will be retried; changing spec.restore retries it immediately"),
         ),
-        None => {
-            ReasonAndMessage::new(condition_types::RESTORING, "the nodes start when the backup is restored")
-        }
+        None => ReasonAndMessage::new(
+            condition_types::RESTORING,
+            "the nodes will start once the backup has been restored",
+        ),
     }
 }
 
-/// Returns the reason and message for a restored room whose nodes have not received the backup's history yet.
+/// Describes the last phase of a restore, in which the backup's message history is sent to the running chat
+/// nodes.
 pub(super) fn history_restore_progress(observed: &Observed, now: Timestamp) -> ReasonAndMessage {
     let mut detail = restore_progress(observed, now);
     if detail.reason == condition_types::RESTORING {
-        detail.message =
-            "the history of the backup is sent to the nodes once all are ready; until it has arrived, \
-                          clients cannot read it"
-                .into();
+        detail.message = "the backup's history will be sent to the nodes once all of them are ready; \
+                          clients cannot read the history until then"
+            .into();
     }
     detail
 }
@@ -251,19 +259,20 @@ pub(super) fn restored_condition(
             (ConditionStatus::Unknown, history_restore_progress(observed, now))
         }
         Some(RestoreResult { restored: true, backup: None, .. }) => {
-            let message = "the restore has ended, but its pod was deleted before the operator read whether it restored \
-                           the backup or found data: look at the history of the room";
+            let message = "the result of the restore is unknown, because its pod was deleted before the \
+                           operator read it. Either the backup was restored or the room already had data: \
+                           check the room's history";
             (ConditionStatus::Unknown, ReasonAndMessage::new(condition_types::RESULT_LOST, message))
         }
         Some(RestoreResult { restored: true, backup: Some(backup), others, .. }) => {
             let message = format!(
-                "the room began with the backup {backup}{}",
+                "the room was restored from backup {backup}{}",
                 other_backups::alternatives_suffix(others)
             );
             (ConditionStatus::True, ReasonAndMessage::new(condition_types::COMPLETE, message))
         }
         Some(RestoreResult { began_empty: true, .. }) => {
-            let message = "the room began empty, because the restore is optional and the folder of its backups was empty";
+            let message = "the room started empty, because the restore is optional and no backup was found";
             (ConditionStatus::False, ReasonAndMessage::new(condition_types::NO_BACKUP, message))
         }
         Some(RestoreResult { restored: false, .. }) => {
@@ -278,8 +287,9 @@ pub(super) fn restored_condition(
                 }
             };
             let message = format!(
-                "nothing was restored, because the room had data or nodes already. Restore into a room with another \
-                 name; or, to give up the present messages, delete {what} and create it again"
+                "nothing was restored, because the room already had data or nodes. Restore into a room with \
+                 a different name. Alternatively, to discard the current messages, delete {what} and \
+                 recreate the ChatRoom"
             );
             (ConditionStatus::False, ReasonAndMessage::new(condition_types::ROOM_HAD_DATA, message))
         }
@@ -287,32 +297,35 @@ pub(super) fn restored_condition(
     Some(RoomCondition { type_: condition_types::RESTORED, status, detail })
 }
 
-/// Returns the reason why a backup or restore Job has failed or is stuck, if any. `field` is the spec path
-/// that configures the Job, such as `spec.backup`.
-pub fn job_problem(run: &JobRun, field: &str, now: Timestamp) -> Option<String> {
-    if let Some(refusal) = &run.pod_creation_error {
+/// Returns the reason why a backup or restore Job has failed or is stuck, if any.
+///
+/// `spec_path` is the section of the spec that configures the Job, such as `spec.backup`.
+pub fn job_problem(run: &JobRun, spec_path: &str, now: Timestamp) -> Option<String> {
+    if let Some(error) = &run.pod_creation_error {
         return Some(format!(
-            "Kubernetes creates no pod: {refusal}. If it needs other resources, set {field}.resources"
+            "Kubernetes cannot create the Job's pod: {error}. If the pod needs different resource requests or limits, set {spec_path}.resources"
         ));
     }
     if jobs::has_timed_out(&run.job) {
         return Some(format!(
-            "it did not end within {field}.timeout: its pod did not start, or the time is too short"
+            "the Job did not finish within {spec_path}.timeout: either its pod did not start, or the timeout is too short"
         ));
     }
     run.pods
         .iter()
         .rev()
-        .find_map(|pod| pod_problem(pod, field, now))
+        .find_map(|pod| pod_problem(pod, spec_path, now))
         .or_else(|| jobs::failure_message(&run.job))
 }
 
-fn pod_problem(pod: &Pod, field: &str, now: Timestamp) -> Option<String> {
+fn pod_problem(pod: &Pod, spec_path: &str, now: Timestamp) -> Option<String> {
     let name = pod.name_any();
     match pods::last_exit(pod) {
         Some(ContainerStateTerminated { exit_code: 0, .. }) => return None,
         Some(ended) if ended.reason.as_deref() == Some("OOMKilled") => {
-            return Some(format!("pod {name} needs more memory: set {field}.resources.limits.memory"));
+            return Some(format!(
+                "pod {name} ran out of memory: increase {spec_path}.resources.limits.memory"
+            ));
         }
         Some(ended) => {
             return Some(
@@ -326,25 +339,27 @@ fn pod_problem(pod: &Pod, field: &str, now: Timestamp) -> Option<String> {
     let describe = kubectl_command(&pod.namespace().unwrap_or_default(), &format!("describe pod {name}"));
     let waits = || {
         (is_late && pods::waits_for_volumes(pod))
-            .then(|| format!("pod {name} does not start: see {describe}"))
+            .then(|| format!("pod {name} has not started: see {describe}"))
     };
     pods::problem(pod).map(|problem| problem.detail.message).or_else(waits)
 }
 
-/// Extracts the error from a container's termination message. Command-line parsing errors are reported as an
-/// outdated node image.
+/// Extracts the error from a container's termination message.
+///
+/// An unknown subcommand or flag is reported as an outdated chat node image.
 fn termination_error(ended: &ContainerStateTerminated) -> Option<String> {
     let text = ended.message.as_deref()?.trim();
     if text.contains("unrecognized subcommand") {
         return Some(
-            "the nodes' image is too old for backups: set a newer spec.node.image, or remove that".to_owned(),
+            "the nodes' image is too old for backups: set spec.node.image to a newer image, or unset it"
+                .to_owned(),
         );
     }
     if let Some(flag) =
         text.strip_prefix("error: unexpected argument '").and_then(|rest| rest.split('\'').next())
     {
         return Some(format!(
-            "the nodes' image is too old for what the spec asks ({flag}): set a newer spec.node.image, or remove that"
+            "the nodes' image is too old for an option that the spec requires ({flag}): set spec.node.image to a newer image, or unset it"
         ));
     }
     let text =

@@ -4,53 +4,57 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use crate::reason::ReasonAndMessage;
 
-/// Condition that says whether the spec is valid and clients can join and send messages. Absent while the
-/// room is hibernated.
+/// Condition type that reports whether the spec is valid and clients can join and send messages. The
+/// condition is absent while the room is hibernated.
 pub const READY: &str = "Ready";
-/// Condition that says whether the room is ready and its spec is fully applied. Always present.
+/// Condition type that reports whether the room is ready and its spec is fully applied. The condition is
+/// always present.
 pub const ROLLED_OUT: &str = "RolledOut";
-/// Condition that is present while the operator is working to make the room match its spec.
+/// Condition type that is set while the operator is working to make the room match its spec.
 pub const RECONCILING: &str = "Reconciling";
-/// Condition that is present while the room cannot make progress without manual intervention.
+/// Condition type that is set while the room cannot make progress without manual intervention.
 pub const STALLED: &str = "Stalled";
-/// Condition that says whether all of the room's pods have stopped. Present while the spec requests
-/// hibernation. Also used as a reason.
+/// Condition type that reports whether all pods have stopped after `spec.hibernated` was set. Also used as a
+/// reason.
 pub const HIBERNATED: &str = "Hibernated";
-/// Condition that is present while the number of running nodes differs from `spec.replicas`.
+/// Condition type that is set while the number of running chat nodes differs from `spec.replicas`.
 pub const SCALING_LIMITED: &str = "ScalingLimited";
 
-/// Condition that is present while more clients are connected than the remaining nodes could accept if one
-/// node failed.
+/// Condition type that is set while the room could not accept all connected clients if one chat node failed.
 pub const FAILOVER_LIMITED: &str = "FailoverLimited";
-/// Condition that is present while a HorizontalPodAutoscaler competes with the operator over the replica
+/// Condition type that is set while a HorizontalPodAutoscaler and the operator both control the replica
 /// count.
 pub const AUTOSCALER_CONFLICT: &str = "AutoscalerConflict";
-/// Condition that is present while some settings in the spec have no effect at the room's feature level.
+/// Condition type that is set while some settings have no effect because the room is pinned to an older
+/// feature level (log format version).
 pub const SETTINGS_IGNORED: &str = "SettingsIgnored";
-/// Condition that is present while the OIDC provider may admit users that the spec does not intend to allow.
+/// Condition type that is set while OIDC sign-in may be open to more users than intended.
 pub const SIGN_IN_UNRESTRICTED: &str = "SignInUnrestricted";
-/// Condition that is present while a node's PersistentVolumeClaim has been deleted.
+/// Condition type that is set after a chat node's PersistentVolumeClaim has been deleted.
 pub const VOLUME_DELETED: &str = "VolumeDeleted";
-/// Condition that is present while data is scheduled for deletion at the end of its grace period.
+/// Condition type that is set while data is scheduled for deletion at the end of a grace period.
 pub const DELETION_PENDING: &str = "DeletionPending";
-/// Condition that is present while the history size limit causes messages to be removed, or exceeds the
-/// room's storage capacity.
+/// Condition type that is set while the message history has reached its size limit, or while that limit
+/// exceeds the room's storage capacity.
 pub const HISTORY_LIMITED: &str = "HistoryLimited";
-/// Condition that is present while the accounts Secret has invalid entries or no usable account.
+/// Condition type that is set while the Secret with the room's user accounts has invalid entries or no usable
+/// account.
 pub const ACCOUNTS_INVALID: &str = "AccountsInvalid";
-/// Condition that is present after the room has lost its data, until the data is back or an administrator
-/// accepts the loss. Also used as a reason for `Stalled`.
+/// Condition type that is set after the room has lost its data. Also used as a reason for `Stalled`.
+///
+/// The condition is removed when the data is recovered or an administrator accepts the loss.
 pub const DATA_LOST: &str = "DataLost";
-/// Condition that is present while a lowered backup retention has not taken effect, so that more backups are
-/// kept than the spec requests.
+/// Condition type that is set while a reduction of the backup retention is delayed. Until it takes effect,
+/// more backups are kept than the spec requests.
 pub const RETENTION_HELD: &str = "RetentionHeld";
-/// Condition that says whether the nodes can reach the store that holds the log. Present only in stateless
-/// rooms.
+/// Condition type that reports whether the chat nodes can reach the database that stores the room's log. Only
+/// stateless rooms have this condition.
 pub const STORE_REACHABLE: &str = "StoreReachable";
-/// Condition that says whether the last successful backup is as recent as the schedule requires. Present
-/// while `spec.backup` is set.
+/// Condition type that reports whether the last successful backup is as recent as the schedule requires. The
+/// condition is present while `spec.backup` is set.
 pub const BACKED_UP: &str = "BackedUp";
-/// Condition that says whether the room was restored from a backup. Present while `spec.restore` is set.
+/// Condition type that reports whether the room was restored from a backup. The condition is present while
+/// `spec.restore` is set.
 pub const RESTORED: &str = "Restored";
 
 pub const BACKUP_STORED: &str = "BackupStored";
@@ -118,16 +122,18 @@ pub const NOBODY_CAN_CONNECT: &str = "NobodyCanConnect";
 pub const NAMES_FROM_ADDRESSES: &str = "NamesFromAddresses";
 pub const RULES_NOT_ENFORCED: &str = "RulesNotEnforced";
 pub const GRACE_PERIOD: &str = "GracePeriod";
-/// Reason for `Reconciling` while history is being copied between nodes. Applies to rooms with split history,
-/// where each node stores the history of only some shards.
+/// Reason for the `Reconciling` condition while a shard's message history is being copied between chat nodes.
+///
+/// Applies only to rooms with split history, where each node stores the history of only some shards.
 pub const MOVING_HISTORY: &str = "MovingHistory";
-/// Reason for `Stalled` when no node has the older history of a shard.
+/// Reason for the `Stalled` condition when no chat node has the older message history of a shard.
 pub const HISTORY_MISSING: &str = "HistoryMissing";
-/// Reason for `Stalled` when `splitHistory` was turned off, but the full history does not fit on each volume.
+/// Reason for the `Stalled` condition when `splitHistory` was disabled, but the volumes are too small for
+/// every node to store the full message history.
 pub const HISTORY_STAYS_SPLIT: &str = "HistoryStaysSplit";
-/// Reason for `HistoryLimited` when a shard has used up its share of the history size limit.
+/// Reason for the `HistoryLimited` condition when a shard has used up its share of the history size limit.
 pub const SIZE_LIMIT_REACHED: &str = "SizeLimitReached";
-/// Reason for `HistoryLimited` when the history size limit exceeds the storage capacity of the room.
+/// Reason for the `HistoryLimited` condition when the history size limit exceeds the room's storage capacity.
 pub const LIMIT_DOES_NOT_FIT: &str = "LimitDoesNotFit";
 pub const INVALID_ENTRIES: &str = "InvalidEntries";
 pub const NO_USABLE_ACCOUNT: &str = "NoUsableAccount";
@@ -170,8 +176,10 @@ impl From<bool> for ConditionStatus {
 /// Maximum length of a condition message that the API server accepts.
 const MAX_MESSAGE_BYTES: usize = 32_768;
 
-/// Converts `new_conditions` to Kubernetes conditions. A condition whose status is the same as in `old` keeps
-/// its `lastTransitionTime`; all others get `now`.
+/// Converts `new_conditions` to Kubernetes conditions.
+///
+/// `lastTransitionTime` is copied from `old` if a condition's status is unchanged, and is set to `now`
+/// otherwise.
 pub fn with_transition_times(
     new_conditions: Vec<RoomCondition>,
     old: &[Condition],
@@ -222,6 +230,6 @@ mod tests {
             .filter_map(|line| line.split('"').nth(1))
             .filter(|name| !['`', ' '].iter().any(|before| reference.contains(&format!("{before}{name}`"))))
             .collect();
-        assert!(missing.is_empty(), "docs/reference.md lacks {missing:?}");
+        assert!(missing.is_empty(), "docs/reference.md does not document {missing:?}");
     }
 }

@@ -23,15 +23,16 @@ use crate::{
     validate::{Room, RoomMode, Store, UserError},
 };
 
+/// State from which a room's `Ready`, `Reconciling` and `Stalled` conditions are built.
 pub(super) struct Readiness {
     pub ready: bool,
-    /// Whether readiness is unknown, because pods that pass their readiness probe do not respond to the
-    /// operator.
+    /// Whether the `Ready` condition is `Unknown`. This happens when pods pass their readiness probe but do
+    /// not respond to the operator.
     pub is_unknown: bool,
     /// Reason and message of the `Ready` condition.
     pub detail: ReasonAndMessage,
-    /// Reason and message of the `Reconciling` condition: the change in progress, or what the operator is
-    /// waiting for.
+    /// Reason and message of the `Reconciling` condition, if a change is in progress or the operator is
+    /// waiting for something.
     pub reconciling: Option<ReasonAndMessage>,
     /// Reason and message of the `Stalled` condition, if a problem requires manual intervention.
     pub stalled: Option<ReasonAndMessage>,
@@ -68,7 +69,9 @@ pub(super) fn readiness(
         ReconcileResult::Applied(room, outcome) => (room, outcome),
     };
     if let Some(object) = observed.terminating.first() {
-        let message = format!("{object} of an earlier ChatRoom with this name is still being deleted");
+        let message = format!(
+            "{object}, which belongs to an earlier ChatRoom with the same name, is still being deleted"
+        );
         let detail = ReasonAndMessage::new(condition_types::WAITING_FOR_DELETION, message);
         return Readiness::waiting(detail);
     }
@@ -143,7 +146,7 @@ fn not_ready_reason(room: &Room, nodes: &NodeOverview, desired: i32) -> ReasonAn
         return ReasonAndMessage::new(
             condition_types::SCALED_TO_ZERO,
             format!(
-                "spec.replicas is 0, so no node runs, and clients cannot wake the room. To start one: {}",
+                "spec.replicas is 0, so no node is running and clients cannot wake the room. To start a node, run {}",
                 kubectl_command(&room.namespace, &format!("scale chatroom {} --replicas=1", room.name))
             ),
         );
@@ -157,7 +160,7 @@ fn not_ready_reason(room: &Room, nodes: &NodeOverview, desired: i32) -> ReasonAn
         }
         None => ReasonAndMessage::new(
             condition_types::SCALING,
-            format!("{serving}: waiting for {} to start the others", describe_workload(room)),
+            format!("{serving}: waiting for {} to start the remaining nodes", describe_workload(room)),
         ),
     }
 }
@@ -169,8 +172,10 @@ fn describe_workload(room: &Room) -> String {
     }
 }
 
-/// Appends the node problem that blocks a change to the change's description, unless the problem is transient
-/// or already mentioned. A room may keep serving while its newest node cannot start.
+/// Appends a chat node's problem to a progress message, unless the problem is transient or already mentioned.
+///
+/// This explains a blocked change in a room that keeps serving, for example while its newest node cannot
+/// start.
 fn with_problem(detail: ReasonAndMessage, problem: &Problem) -> ReasonAndMessage {
     let ReasonAndMessage { reason, message } = &problem.detail;
     if TRANSIENT_REASONS.contains(&reason.as_str()) || detail.message.contains(message) {
@@ -179,8 +184,9 @@ fn with_problem(detail: ReasonAndMessage, problem: &Problem) -> ReasonAndMessage
     ReasonAndMessage::new(reason, format!("{}: {message}", detail.message))
 }
 
-/// Returns a node's problem as the detail of the `Reconciling` condition, or `None` if the room does not need
-/// that node.
+/// Converts a chat node's problem to the reason and message of the `Reconciling` condition.
+///
+/// Returns `None` if the room does not need that node, for example because it was replaced.
 fn problem_as_reconciling(
     problem: &Problem,
     observed: &Observed,
@@ -197,26 +203,30 @@ fn problem_as_reconciling(
     (!settled).then(|| problem.detail.clone())
 }
 
-/// Returns a message suffix about a pod on an unresponsive Kubernetes node, or an empty string. Once the pod
-/// has been replaced, no other condition mentions it.
+/// Returns a suffix for the `Ready` message if a pod is stuck on an unresponsive Kubernetes node, or else an
+/// empty string.
+///
+/// Once the pod has been replaced, no other condition mentions it.
 fn lost_pod_caveat(room: &Room, nodes: &NodeOverview) -> String {
     let lost = nodes.problem.iter().filter(|problem| problem.detail.reason == condition_types::NODE_LOST);
     // The lost pod uses up the one disruption that the PodDisruptionBudget allows.
     let drains = if room.stateful().is_some() {
-        ". Until then, drains of the room's other Kubernetes nodes wait"
+        ". Until then, drains of the room's other Kubernetes nodes are blocked"
     } else {
         ""
     };
     lost.map(|problem| format!("; {}{drains}", problem.detail.message)).collect()
 }
 
-/// Returns a warning suffix if a stateful room runs several nodes but is configured to tolerate no node
-/// failure. Otherwise returns an empty string.
+/// Returns a warning if a stateful room runs several chat nodes but is configured to tolerate no node
+/// failure.
+///
+/// The warning is a suffix for the `Ready` message, and is empty if it does not apply.
 fn tolerance_caveat(room: &Room, nodes: i32) -> String {
     match room.stateful() {
         Some(stateful) if stateful.tolerate == 0 && nodes > 1 => format!(
-            "; each message is on the volume of one node only, although {nodes} nodes run: to survive the failure of \
-             a node, set spec.mode.stateful.tolerate.nodeFailures to 1"
+            "; each message is stored on only one node's volume, although {nodes} nodes are running: to \
+             survive a node failure, set spec.mode.stateful.tolerate.nodeFailures to 1"
         ),
         _ => String::new(),
     }
@@ -227,14 +237,14 @@ fn image_caveat(room: &Room) -> String {
         return String::new();
     }
     format!(
-        "; the nodes keep image {}, because this operator's own image is too old to read their log: upgrade the \
+        "; the nodes keep image {}, because this operator's default node image is too old to read their log: upgrade the \
          operator",
         room.image
     )
 }
 
-/// Returns a suffix for the `Ready` message that lists the limitations of a stateless room's store, such as
-/// weak durability.
+/// Returns a suffix for the `Ready` message that lists the limitations of a stateless room's database, such
+/// as weak durability.
 fn store_caveats(room: &Room, observed: &Observed) -> String {
     let managed = match &room.mode {
         RoomMode::Stateful(_) => return String::new(),
@@ -245,7 +255,7 @@ fn store_caveats(room: &Room, observed: &Observed) -> String {
     [evaluation, weak].into_iter().flatten().map(|detail| format!("; {detail}")).collect()
 }
 
-/// Returns the detail of the `Stalled` condition if the room's Deployment has exceeded its progress deadline.
+/// Returns a `ProgressDeadlineExceeded` reason if the room's Deployment has exceeded its progress deadline.
 fn stuck_deployment(nodes: &NodeOverview, observed: &Observed) -> Option<ReasonAndMessage> {
     let deployment = observed.objects.deployment.as_deref()?;
     let status = deployment.status.as_ref()?;
@@ -268,7 +278,7 @@ fn invalid_spec_readiness(errors: &[UserError], nodes: &NodeOverview) -> Readine
     let reason = if taken { condition_types::NAME_TAKEN } else { condition_types::INVALID_SPEC };
     let mut message = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
     if nodes.serving > 0 {
-        message.push_str(". The running nodes are not changed");
+        message.push_str(". The running nodes are left unchanged");
     }
     Readiness::stalled(ReasonAndMessage::new(reason, message))
 }
@@ -284,8 +294,9 @@ fn client_addresses(room: &Room) -> String {
     format!("clients can connect to {}", addresses.join(" and "))
 }
 
-/// Returns the detail of the `Reconciling` condition, or `None` if the room matches its spec. A room can be
-/// reconciling while it serves clients.
+/// Returns the reason and message of the `Reconciling` condition, or `None` if the room matches its spec.
+///
+/// A room can be reconciling while it serves clients.
 fn reconciling_reason(
     room: &Room,
     observed: &Observed,
@@ -311,8 +322,9 @@ fn reconciling_reason(
         return Some(ReasonAndMessage::new(condition_types::RECONFIGURING, message));
     }
     if let Some(deployment) = observed.objects.deployment.as_deref() {
-        if let Some(held_by) = &observed.rollout_hold_reason {
-            let message = format!("the rollout of Deployment {} waits: {held_by}", deployment.name_any());
+        if let Some(hold_reason) = &observed.rollout_hold_reason {
+            let message =
+                format!("the rollout of Deployment {} is on hold: {hold_reason}", deployment.name_any());
             return Some(ReasonAndMessage::new(condition_types::ROLLING, message));
         }
         return deployment_progress(deployment, desired_nodes(room, observed))
@@ -326,8 +338,8 @@ fn reconciling_reason(
         .or_else(|| volumes::expansion_progress(room, observed))
 }
 
-/// Returns a `Rolling` reason if the pod of the operator-managed store has not been updated to the current
-/// spec yet.
+/// Returns a `Rolling` reason while the pod of the operator-managed database is being updated to the current
+/// spec.
 fn store_progress(observed: &Observed, outcome: &Outcome) -> Option<ReasonAndMessage> {
     let set = observed.objects.store_stateful_set.as_deref()?;
     let message = format!("the pod of StatefulSet {} is being updated to the new spec", set.name_any());
@@ -346,24 +358,24 @@ fn deployment_progress(deployment: &Deployment, desired: i32) -> Option<ReasonAn
         ));
     }
     let replicas = deployment.spec.replicas.unwrap_or_default();
-    let have = status.and_then(|status| status.replicas).unwrap_or_default();
+    let current = status.and_then(|status| status.replicas).unwrap_or_default();
     let updated = status.and_then(|status| status.updated_replicas).unwrap_or_default();
-    if have > updated || updated < replicas.min(have) {
+    if current > updated || updated < replicas.min(current) {
         return Some(ReasonAndMessage::new(
             condition_types::ROLLING,
             format!("{updated} of {replicas} pods of Deployment {name} are updated to the new spec"),
         ));
     }
-    (have != replicas || replicas != desired).then(|| {
+    (current != replicas || replicas != desired).then(|| {
         ReasonAndMessage::new(
             condition_types::SCALING,
-            format!("Deployment {name} is being scaled to {desired} nodes and has {have}"),
+            format!("Deployment {name} is being scaled to {desired} nodes and currently has {current}"),
         )
     })
 }
 
-/// Returns a `Reconciling` reason if the StatefulSet is being recreated, or if Kubernetes has not observed
-/// its latest generation yet.
+/// Returns a reason for the `Reconciling` condition while the StatefulSet is being recreated, or while
+/// Kubernetes has not observed its latest generation.
 fn stateful_set_progress(set: &StatefulSet) -> Option<ReasonAndMessage> {
     let name = set.name_any();
     if set.metadata.deletion_timestamp.is_some() {
@@ -381,14 +393,15 @@ fn stateful_set_progress(set: &StatefulSet) -> Option<ReasonAndMessage> {
     })
 }
 
-/// Returns a `Reconciling` reason if a node has not yet loaded the latest configuration or applied the latest
+/// Returns a reason for the `Reconciling` condition while any chat node runs with outdated configuration or
 /// chat settings.
 fn settings_pending(observed: &Observed) -> Option<ReasonAndMessage> {
     if let Some((pod, _)) = settings::pods_with_stale_config(observed).next() {
         let name = pod.name_any();
         let logs = kubectl_command(&observed.namespace, &format!("logs {name}"));
         let message = format!(
-            "node {name} has not read the new configuration yet; if it has not within three minutes, it is restarted: see {logs}"
+            "node {name} has not loaded the new configuration yet, and will be restarted unless it does so \
+             within three minutes: see {logs}"
         );
         return Some(ReasonAndMessage::new(condition_types::RECONFIGURING, message));
     }

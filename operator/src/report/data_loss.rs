@@ -30,7 +30,7 @@ use crate::{
     reason::{ReasonAndMessage, kubectl_command},
 };
 
-/// Whether the nodes' reports show that the room's expected data still exists.
+/// Whether the room's data still exists, according to the chat nodes' reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DataPresence {
     Present,
@@ -38,12 +38,13 @@ enum DataPresence {
     Unknown,
 }
 
-/// Updates the record of the room's data and of any data loss. Returns the new record, and whether a loss was
-/// accepted in this reconcile.
+/// Updates the record that identifies the room's data and tracks its loss.
 ///
-/// After an accepted loss, a stateful room discards its cluster ID and bootstraps a new cluster.
-/// `volumes_missing` means that all volumes are known to be gone, which proves a loss without any running
-/// node.
+/// Returns the new record, and whether an administrator's acceptance of a loss took effect in this reconcile.
+/// A stateful room then discards its cluster ID and bootstraps a new cluster.
+///
+/// `volumes_missing` means that all volumes are known to be deleted, which proves a loss even if no node is
+/// running.
 pub(super) fn update_record(
     chat_room: &ChatRoom,
     observed: &Observed,
@@ -100,15 +101,17 @@ pub(super) fn update_record(
     (DataRecord { data, loss: loss.filter(|_| !is_accepted) }, is_accepted)
 }
 
-/// Returns whether the accept-data-loss annotation matches the time of `loss`, or `None` if the annotation is
-/// not set.
+/// Returns whether an administrator has accepted `loss` with the `accept-data-loss` annotation, or `None` if
+/// the annotation is not set.
+///
+/// The annotation's value must be the time at which the loss was detected.
 fn annotation_accepts_loss(chat_room: &ChatRoom, loss: &DataLoss) -> Option<bool> {
     let text = chat_room.annotations().get(names::ACCEPT_DATA_LOSS_ANNOTATION)?;
     Some(text.trim().parse::<Timestamp>().is_ok_and(|at| at.as_second() == loss.noticed_at.0.as_second()))
 }
 
-/// Returns the statuses of the serving nodes. Only a serving node is known to have read the whole log from
-/// its store.
+/// Returns the statuses of the chat nodes that are serving clients. Only these nodes are known to have read
+/// the whole log.
 fn serving_nodes(observed: &Observed) -> Vec<&NodeStatus> {
     let reported = observed.nodes.values().filter_map(|view| nodes::reported_status(Some(view)));
     reported.filter(|node| node.state == NodeState::Serving && !node.shards.is_empty()).collect()
@@ -118,17 +121,21 @@ fn event_count(node: &NodeStatus) -> u64 {
     node.shards.iter().map(|shard| shard.position).fold(0, u64::saturating_add)
 }
 
-/// Returns the maximum number of events that a failover is assumed to lose, given `reached` events in total.
-/// The recorded event count is also updated in steps of this size, so that chat traffic rarely causes a
+/// Returns how many of `total_events` log events may disappear in a database failover without counting as
+/// data loss.
+///
+/// The recorded event count is also updated in steps of this size, so that chat traffic rarely causes an API
 /// write.
-fn failover_loss_margin(reached: u64) -> u64 {
-    (reached / 4).min(1_000).max(reached / 64)
+fn failover_loss_margin(total_events: u64) -> u64 {
+    (total_events / 4).min(1_000).max(total_events / 64)
 }
 
 fn presence_in_store(data: &RoomData, serving: &[&NodeStatus]) -> DataPresence {
     let has_data = |node: &&NodeStatus| {
         (data.id.is_none() || node.data_id == data.id)
-            && data.events.is_none_or(|reached| event_count(node) >= reached - failover_loss_margin(reached))
+            && data
+                .events
+                .is_none_or(|recorded| event_count(node) >= recorded - failover_loss_margin(recorded))
     };
     // Nodes disagree while they switch to another store, or raise the feature level.
     match serving.iter().copied().filter(has_data).count() {
@@ -155,20 +162,22 @@ fn presence_on_volumes(view: &StatefulView<'_>) -> DataPresence {
     }
 }
 
-/// Updates `data` with the data ID and event count that `node` reports. An existing ID is replaced only if
-/// `is_lost` is true.
+/// Updates `data` with the data ID and event count that `node` reports.
+///
+/// An existing ID is replaced only if `is_lost` is true, meaning that a data loss has been recorded.
 fn update_from_node(data: &mut RoomData, node: &NodeStatus, is_lost: bool) {
     if is_lost || data.id.is_none() {
         data.id.clone_from(&node.data_id);
     }
     let count = event_count(node);
-    let is_current = |reached: &u64| {
-        count < reached.saturating_add(failover_loss_margin(*reached)) && (!is_lost || count >= *reached)
+    let is_current = |recorded: &u64| {
+        count < recorded.saturating_add(failover_loss_margin(*recorded)) && (!is_lost || count >= *recorded)
     };
     data.events = data.events.filter(is_current).or(Some(count));
 }
 
-/// Extracts the ID of the room's data from a backup's file name, if the name contains one.
+/// Parses the data ID from a backup's file name, if the name contains one. The ID identifies the room data
+/// that was backed up.
 pub(super) fn data_id(backup: &str) -> Option<&str> {
     backup.rsplit_once(DATA_ID_PREFIX)?.1.split('.').next()
 }
@@ -181,23 +190,28 @@ fn is_backup_of(backup: &str, data: &RoomData) -> bool {
 pub(super) fn condition(chat_room: &ChatRoom, loss: &DataLoss) -> RoomCondition {
     let (name, namespace) = (chat_room.name_any(), chat_room.namespace().unwrap_or_default());
     let at = format!("{:.0}", loss.noticed_at.0);
-    let (reason, what, back) = match &chat_room.spec.mode {
-        Mode::Stateful(_) => {
-            (condition_types::VOLUMES_LOST, "no volume has it", "If a volume still exists, bring it back")
-        }
+    let (reason, cause, recovery_advice) = match &chat_room.spec.mode {
+        Mode::Stateful(_) => (
+            condition_types::VOLUMES_LOST,
+            "no volume contains the data",
+            "If one of the original volumes still exists, reattach it",
+        ),
         Mode::Stateless(_) => (
             condition_types::STORE_DATA_LOST,
-            "its store is empty, or has other or much older data",
-            "If the store's URL or volume is wrong, or the annotation chatroom.dev/identity, correct that; accept the \
-             loss if this condition then stays although the data is back",
+            "its store is empty, or contains different or much older data",
+            "If the store's URL, its volume or the annotation chatroom.dev/identity is wrong, correct it. If \
+             this condition remains although the data is back, accept the loss",
         ),
     };
     let restore = loss.last_backup.as_ref().map_or_else(
-        || format!("The operator knows no backup of it: see {}", kubectl_command(&namespace, &format!("chatroom backups {name}"))),
+        || {
+            let list_backups = kubectl_command(&namespace, &format!("chatroom backups {name}"));
+            format!("The operator knows of no backup of the data: see {list_backups}")
+        },
         |backup| {
             format!(
-                "Its last backup is {backup}: to restore it, delete the ChatRoom and its claims ({}), and create it \
-                 again with that name in spec.restore.backup",
+                "The last backup is {backup}. To restore it, delete the ChatRoom and its PVCs ({}), then \
+                 recreate the ChatRoom with the backup's name in spec.restore.backup",
                 kubectl_command(&namespace, &format!("delete pvc --selector {}={name}", names::ROOM_LABEL))
             )
         },
@@ -206,12 +220,12 @@ pub(super) fn condition(chat_room: &ChatRoom, loss: &DataLoss) -> RoomCondition 
         format!("annotate chatroom {name} --overwrite {}={at}", names::ACCEPT_DATA_LOSS_ANNOTATION);
     let note = match annotation_accepts_loss(chat_room, loss) {
         None => "",
-        Some(false) => ". The present value of that annotation is not the time of this loss",
-        Some(true) => ". It is set, and takes effect when every node answers",
+        Some(false) => ". The annotation's current value is not the time of this loss",
+        Some(true) => ". The annotation is set, and will take effect once every node responds",
     };
     let message = format!(
-        "the room has lost its data (noticed at {at}): {what}. {back}. {restore}. To accept the loss and continue \
-         without the data, run {}{note}",
+        "the room has lost its data (detected at {at}): {cause}. {recovery_advice}. {restore}. To accept the \
+         loss and continue without the data, run {}{note}",
         kubectl_command(&namespace, &annotate)
     );
     RoomCondition {
@@ -221,10 +235,10 @@ pub(super) fn condition(chat_room: &ChatRoom, loss: &DataLoss) -> RoomCondition 
     }
 }
 
-/// Returns the detail of the `Stalled` condition for a room that has lost its data. The room may still be
-/// serving, but tools must not show it as healthy.
+/// Returns the reason and message of the `Stalled` condition for a room that has lost its data.
+///
+/// The room may still be serving, but tools must not show it as healthy.
 pub(super) fn stalled_reason() -> ReasonAndMessage {
-    let message =
-        "the room has lost its data: its condition DataLost says how to restore it, or to accept the loss";
+    let message = "the room has lost its data: see the DataLost condition for how to restore the data or accept the loss";
     ReasonAndMessage::new(condition_types::DATA_LOST, message)
 }

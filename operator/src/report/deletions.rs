@@ -16,9 +16,11 @@ use crate::{
     validate::confirmed_deletions,
 };
 
-/// Returns `status.pendingDeletions`, and the `DeletionPending` condition if any deletion is pending. While
-/// no node reports, the previous values are kept, because the deadlines are stored in the log and still
-/// apply.
+/// Returns `status.pendingDeletions`, and the `DeletionPending` condition if any data is scheduled for
+/// deletion.
+///
+/// While no chat node reports its status, the previous values are kept, because the deadlines are stored in
+/// the log and still apply.
 pub(super) fn pending(room: &ChatRoom, observed: &Observed) -> (Vec<PendingDeletion>, Option<RoomCondition>) {
     let condition = |message: String| RoomCondition {
         type_: condition_types::DELETION_PENDING,
@@ -52,12 +54,13 @@ fn message(room: &ChatRoom, pending: &PendingDeletions) -> String {
         &room.namespace().unwrap_or_default(),
         &format!("annotate chatroom {} --overwrite {annotation}={}", room.name_any(), pending.all),
     );
-    let mistake = confirmed_deletions(room).find_map(Result::<DeletionId, _>::err);
-    let mistake =
-        mistake.map(|problem| format!("in the annotation {annotation}, {problem}. ")).unwrap_or_default();
+    let annotation_error = confirmed_deletions(room).find_map(Result::<DeletionId, _>::err);
+    let annotation_error = annotation_error
+        .map(|problem| format!("in the annotation {annotation}, {problem}. "))
+        .unwrap_or_default();
     format!(
-        "{mistake}to be deleted from {first} on: {}. To keep the data, undo the change. To delete all of \
-         status.pendingDeletions now: {confirm}",
+        "{annotation_error}scheduled for deletion, starting at {first}: {}. To keep the data, undo the \
+         change. To delete everything in status.pendingDeletions now, run {confirm}",
         pending.describe()
     )
 }

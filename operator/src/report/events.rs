@@ -37,7 +37,7 @@ pub async fn publish(client: &Client, room: &impl Resource<DynamicType = ()>, ev
     }
 }
 
-/// Returns the events for the objects that a reconcile wrote and the step that it executed.
+/// Returns the Kubernetes events for the objects that a reconcile wrote and the action that it took.
 pub fn for_outcome(outcome: &Outcome) -> Vec<Event> {
     let mut events = Vec::new();
     if !outcome.written.is_empty() {
@@ -56,8 +56,11 @@ pub fn for_outcome(outcome: &Outcome) -> Vec<Event> {
     events
 }
 
-/// Returns the events for a status change: a new failover, conditions whose status or reason changed, and
-/// disabled backups or backup encryption. The stages of a normal startup or rollout produce no events.
+/// Returns the Kubernetes events for a change of the room's status.
+///
+/// Events are produced for a leader failover, for a condition whose status or reason changed, and when
+/// backups or their encryption are disabled. A normal startup or rollout produces no events for its
+/// intermediate states.
 pub fn for_status_change(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<Event> {
     let known = old.and_then(|status| status.last_failover.as_ref());
     let failover = new.last_failover.as_ref().filter(|failover| Some(*failover) != known);
@@ -69,19 +72,23 @@ pub fn for_status_change(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> 
         .collect()
 }
 
-/// Returns a warning event if backups or their encryption were turned off. No condition reports a section
-/// that was removed from the spec.
+/// Returns a warning event if backups or backup encryption were disabled.
+///
+/// An event is needed because no condition reports on a section that was removed from the spec.
 fn backup_protection_event(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Option<Event> {
     let has_backups =
         |status: &ChatRoomStatus| find(&status.conditions, condition_types::BACKED_UP).is_some();
     let is_encrypted =
         |status: &ChatRoomStatus| Some(status.last_backup.as_ref()?.name.ends_with(ENCRYPTED_EXTENSION));
     let (reason, note) = if has_backups(old?) && !has_backups(new) {
-        ("BackupsEnded", "spec.backup was removed: no more backups are taken. The existing ones stay")
+        (
+            "BackupsEnded",
+            "spec.backup was removed, so no more backups will be taken. Existing backups are kept",
+        )
     } else if is_encrypted(old?)? && !is_encrypted(new)? {
         (
             "EncryptionEnded",
-            "the last backup is not encrypted, unlike the one before: see spec.backup.encryption",
+            "the latest backup is not encrypted, but the previous one was: check spec.backup.encryption",
         )
     } else {
         return None;
@@ -149,18 +156,19 @@ fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<E
         .collect()
 }
 
-/// Returns whether the `StoreReachable` condition `now` warrants an event: the store is unreachable or has
-/// recovered. The first successful connection and an `Unknown` status do not.
-fn is_store_outage_or_recovery(old: &[Condition], now: &Condition) -> bool {
-    let before = find(old, &now.type_).map(|condition| condition.status.as_str());
-    match now.status.as_str() {
+/// Returns whether a `StoreReachable` condition reports an outage or a recovery from one.
+///
+/// The first successful connection and an `Unknown` status count as neither.
+fn is_store_outage_or_recovery(old: &[Condition], new: &Condition) -> bool {
+    let before = find(old, &new.type_).map(|condition| condition.status.as_str());
+    match new.status.as_str() {
         "False" => true,
         "True" => before == Some("False"),
         _ => false,
     }
 }
 
-/// Reasons for not being ready that are part of a normal start or rollout.
+/// Condition reasons that occur during a normal startup or rollout, and do not indicate a problem.
 pub const TRANSIENT_REASONS: [&str; 14] = [
     condition_types::RESTORING,
     condition_types::CREATING,

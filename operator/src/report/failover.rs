@@ -8,12 +8,11 @@ use crate::{
     cluster_view::ClusterNode,
 };
 
-/// Time window within which leader changes of several shards count as one failover, if the shards lost the
-/// same leader.
+/// Time window in which the elections of several shards are reported as one failover, provided that the
+/// shards lost the same leader.
 const FAILOVER_WINDOW_MS: u64 = 5_000;
 
-/// Returns the most recent failover: the one recorded in the `old` status, unless the nodes report a later
-/// one.
+/// Returns the most recent leader failover, from either the chat nodes' reports or the previous status.
 pub(super) fn latest(nodes: &[ClusterNode<'_>], old: Option<&ChatRoomStatus>) -> Option<Failover> {
     let before = old.and_then(|status| status.last_failover.clone());
     let reported: Vec<_> = nodes.iter().filter_map(ClusterNode::cluster).collect();

@@ -9,13 +9,15 @@ use super::{
 };
 use crate::{reason::ReasonAndMessage, validate::Room};
 
-/// Hysteresis of the `FailoverLimited` condition: it clears only once `capacity / HYSTERESIS_DIVISOR`
-/// connection slots are free. This keeps the condition from flapping.
+/// Divisor for the hysteresis that keeps the `FailoverLimited` condition from flapping.
+///
+/// The condition clears only once `capacity / HYSTERESIS_DIVISOR` connection slots are free.
 const HYSTERESIS_DIVISOR: u64 = 20;
 
-/// Returns the `FailoverLimited` condition if more clients are connected than the remaining nodes could
-/// accept after one node fails. Single-node rooms are exempt, because all their clients disconnect with the
-/// node and can reconnect when it is back.
+/// Returns the `FailoverLimited` condition if the room could not accept all connected clients after one chat
+/// node fails.
+///
+/// Single-node rooms are exempt, because their clients can only reconnect when the node is back.
 pub(super) fn failover_limited(
     room: &Room,
     is_autoscaled: bool,
@@ -25,25 +27,26 @@ pub(super) fn failover_limited(
 ) -> Option<RoomCondition> {
     let others = u64::try_from(desired).ok()?.checked_sub(1).filter(|others| *others > 0)?;
     let per_node = room.config.limits.max_connections;
-    let places = others * u64::from(per_node);
+    let capacity = others * u64::from(per_node);
     let remedy = if is_autoscaled {
         "let spec.autoscaling keep more nodes".to_owned()
     } else {
         let scale = format!("scale chatroom {} --replicas={}", room.name, desired + 1);
         format!("add a node ({})", crate::reason::kubectl_command(&room.namespace, &scale))
     };
-    // The message omits the current number of clients, which changes constantly.
+    // The message omits the current number of clients, which changes constantly. It is compared with the
+    // previous message below, so rewording it resets the hysteresis.
     let message = format!(
-        "more than {places} clients are connected, so some will be refused when one of the {desired} nodes is lost: \
+        "more than {capacity} clients are connected, so some will be refused when one of the {desired} nodes is lost: \
          {remedy}, or raise spec.node.maxConnections, which is {per_node}"
     );
     let connected: u64 = nodes.rows.iter().map(|row| u64::from(row.connections)).sum();
     let was_limited =
         find(old, condition_types::FAILOVER_LIMITED).is_some_and(|before| before.message == message);
     let is_limited = match was_limited {
-        false => connected > places,
+        false => connected > capacity,
         // While a node is down, its clients are not counted, so the condition is kept.
-        true => connected > places - places / HYSTERESIS_DIVISOR || nodes.serving < desired,
+        true => connected > capacity - capacity / HYSTERESIS_DIVISOR || nodes.serving < desired,
     };
     is_limited.then(|| RoomCondition {
         type_: condition_types::FAILOVER_LIMITED,

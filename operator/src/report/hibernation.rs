@@ -18,12 +18,12 @@ use crate::{
     reason::{ReasonAndMessage, kubectl_command},
 };
 
-/// Reasons for `Stalled` that concern the spec or the room's Kubernetes objects, and therefore also apply
-/// while no pod is running.
+/// Reasons of the `Stalled` condition that also apply while no pod is running, because they concern the spec
+/// or the room's Kubernetes objects.
 const OBJECT_ERROR_REASONS: [&str; 3] =
     [condition_types::INVALID_SPEC, condition_types::NAME_TAKEN, condition_types::REFUSED];
 
-/// State of a room that is hibernated or is entering hibernation.
+/// State of a room that is hibernated (all pods stopped) or is entering hibernation.
 pub(super) struct Hibernation<'a> {
     chat_room: &'a ChatRoom,
     observed: &'a Observed,
@@ -41,8 +41,10 @@ enum Phase {
 }
 
 impl<'a> Hibernation<'a> {
-    /// Returns the room's hibernation state, or `None` if hibernation is not requested. A hibernated room
-    /// that is paused cannot wake, and keeps its state.
+    /// Returns the room's hibernation state, or `None` if hibernation is not requested.
+    ///
+    /// A hibernated room stays hibernated while `spec.paused` is set, even if hibernation is no longer
+    /// requested.
     pub(super) fn detect(chat_room: &'a ChatRoom, observed: &'a Observed, now: Timestamp) -> Option<Self> {
         let spec = &chat_room.spec;
         let cannot_wake = spec.paused && hibernation::replicas_before_hibernation(observed).is_some();
@@ -56,15 +58,16 @@ impl<'a> Hibernation<'a> {
         let phase = match (hibernation::find_blocker(observed, now), lost) {
             _ if is_fully_stopped(observed) => Phase::Hibernated,
             _ if spec.paused => Phase::Paused,
-            (Some(obstacle), _) => Phase::Waiting(obstacle),
+            (Some(blocker), _) => Phase::Waiting(blocker),
             (None, Some(lost)) => Phase::Stuck(lost.detail),
             (None, None) => Phase::Stopping,
         };
         Some(Self { chat_room, observed, phase })
     }
 
-    /// Adjusts `awake`, the readiness computed without regard to hibernation, so that intentionally stopped
-    /// pods are not reported as a failure.
+    /// Adjusts the room's readiness so that pods stopped for hibernation are not reported as a failure.
+    ///
+    /// `awake` is the readiness that was computed without regard to hibernation.
     pub(super) fn adjust_readiness(&self, awake: Readiness) -> Readiness {
         let stalled_by = awake.stalled.as_ref().map(|stalled| stalled.reason.as_str());
         let is_mixed =
@@ -96,11 +99,13 @@ impl<'a> Hibernation<'a> {
         }
     }
 
-    /// Adds the `Hibernated` condition. Once all pods have stopped, also removes the conditions that only
-    /// apply to running nodes, and warns about missing PVCs.
+    /// Adds the `Hibernated` condition to `conditions`.
+    ///
+    /// Once all pods have stopped, this also removes the conditions that apply only to running nodes, and
+    /// adds a warning if PVCs are missing.
     pub(super) fn adjust_conditions(&self, conditions: &mut Vec<RoomCondition>) {
-        let is_asleep = matches!(self.phase, Phase::Hibernated);
-        if is_asleep {
+        let is_hibernated = matches!(self.phase, Phase::Hibernated);
+        if is_hibernated {
             conditions.retain(|condition| match condition.type_ {
                 condition_types::SCALING_LIMITED | condition_types::FAILOVER_LIMITED => false,
                 // kstatus, which Helm and Flux use, waits forever while `Ready` is `False` or `Unknown`.
@@ -111,7 +116,7 @@ impl<'a> Hibernation<'a> {
         }
         conditions.push(RoomCondition {
             type_: condition_types::HIBERNATED,
-            status: is_asleep.into(),
+            status: is_hibernated.into(),
             detail: self.detail(),
         });
     }
@@ -121,21 +126,21 @@ impl<'a> Hibernation<'a> {
         match &self.phase {
             Phase::Paused => ReasonAndMessage::new(
                 condition_types::PAUSED,
-                "no pod is stopped or started while spec.paused is true",
+                "pods are not stopped or started while spec.paused is true",
             ),
             Phase::Waiting(HibernationBlocker::Job(job)) => {
-                hibernating(format!("the room hibernates when Job {job} has ended"))
+                hibernating(format!("the room will hibernate once Job {job} has finished"))
             }
             Phase::Waiting(HibernationBlocker::DeletedClaim(claim)) => hibernating(format!(
-                "the room does not hibernate, because PersistentVolumeClaim {claim} was deleted and its volume would \
-                 go with the pod: follow \"A claim was deleted\" in docs/operations.md"
+                "the room cannot hibernate, because PersistentVolumeClaim {claim} was deleted and stopping \
+                 the pod would delete its volume: follow \"A claim was deleted\" in docs/operations.md"
             )),
             Phase::Stopping => {
                 hibernating("the pods are being stopped, because spec.hibernated is true".into())
             }
             Phase::Stuck(lost) => hibernating(lost.message.clone()),
             Phase::Hibernated if !self.chat_room.spec.hibernated => {
-                ReasonAndMessage::new(condition_types::PAUSED, "the room wakes when spec.paused is false")
+                ReasonAndMessage::new(condition_types::PAUSED, "the room will wake once spec.paused is false")
             }
             Phase::Hibernated => {
                 let patch = r#"--type merge --patch '{"spec":{"hibernated":false}}'"#;
@@ -145,14 +150,16 @@ impl<'a> Hibernation<'a> {
                 );
                 ReasonAndMessage::new(
                     condition_types::HIBERNATED,
-                    format!("no pod runs, because spec.hibernated is true. To wake the room: {wake}"),
+                    format!(
+                        "no pods are running, because spec.hibernated is true. To wake the room, run {wake}"
+                    ),
                 )
             }
         }
     }
 
-    /// Returns the ID of the Raft cluster stored on the room's volumes, or `None` unless the room is stateful
-    /// and has been bootstrapped.
+    /// Returns the ID of the room's Raft cluster, or `None` if the room is stateless or has not been
+    /// bootstrapped.
     fn cluster_id(&self) -> Option<&str> {
         Some(&self.chat_room.status.as_ref()?.cluster.as_ref()?.id)
     }
@@ -186,8 +193,9 @@ impl<'a> Hibernation<'a> {
             .filter(|name| !self.live_claim_names().any(|kept| kept == *name))
             .collect();
         let message = format!(
-            "PersistentVolumeClaim {} is gone. When the room wakes, a node without a claim copies the data of the \
-             others, if most volumes of each shard are left. Otherwise Stalled then says how to recover",
+            "PersistentVolumeClaim {} no longer exists. When the room wakes, a node without a PVC copies the \
+             data from the other nodes, provided that each shard still has a majority of its volumes. \
+             Otherwise, the Stalled condition will explain how to recover",
             missing.join(", ")
         );
         (!missing.is_empty()).then(|| RoomCondition {
@@ -198,8 +206,8 @@ impl<'a> Hibernation<'a> {
     }
 }
 
-/// Returns whether the room has no node pods, store pods or restore Job, and all its workloads are scaled to
-/// zero.
+/// Returns whether all of the room's workloads are scaled to zero and no chat node pod, database pod or
+/// restore Job remains.
 fn is_fully_stopped(observed: &Observed) -> bool {
     let objects = &observed.objects;
     let sets = objects.stateful_set.iter().chain(&objects.store_stateful_set).map(|set| set.spec.replicas);

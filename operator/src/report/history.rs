@@ -17,12 +17,13 @@ use crate::{
     validate::{Room, RoomMode, Store},
 };
 
-/// Bytes of storage needed per byte of history, assuming that the data does not compress and that half of
-/// each segment holds deleted messages.
+/// Worst-case ratio of storage used to message history size. Assumes that the data does not compress, and
+/// that half of each segment file holds deleted messages.
 const SPACE_AMPLIFICATION: u64 = 2;
 
-/// Returns `status.history` and, if it applies, the `HistoryLimited` condition. `room` is `None` while the
-/// spec is invalid.
+/// Returns `status.history`, and the `HistoryLimited` condition if it applies.
+///
+/// `room` is the validated spec, or `None` if the spec is invalid.
 pub(super) fn report(
     chat_room: &ChatRoom,
     room: Option<&Room>,
@@ -60,11 +61,22 @@ pub(super) fn report(
 
 fn limit_reached(max_bytes: u64) -> ReasonAndMessage {
     let message = format!(
-        "a shard has used its share of the {} that history may take, so its largest conversations lose messages that \
-         maxAge and maxMessages would keep. Raise spec.chat.history.maxBytes, or lower the other two",
+        "a shard has used its share of the {} history size limit, so its largest conversations lose messages \
+         that maxAge and maxMessages would keep. Increase spec.chat.history.maxBytes, or lower maxAge or \
+         maxMessages",
         history_size::text(max_bytes)
     );
     ReasonAndMessage::new(condition_types::SIZE_LIMIT_REACHED, message)
+}
+
+/// A disk or memory limit that constrains the size of the message history.
+struct StorageCapacity {
+    /// Capacity in bytes, or `None` if the configured size cannot be parsed.
+    bytes: Option<u64>,
+    /// Name of the storage in a status message, such as "each volume".
+    description: &'static str,
+    /// Advice on how to get more capacity.
+    remedy: &'static str,
 }
 
 /// Returns a `LimitDoesNotFit` reason if the room's storage is too small for `spec.chat.history.maxBytes`.
@@ -80,35 +92,35 @@ fn limit_exceeds_storage(room: &Room) -> Option<ReasonAndMessage> {
     let bytes = |size: &Quantity| quantity::parse_bytes(&size.0);
     let mut capacities = Vec::new();
     match &room.mode {
-        RoomMode::Stateful(stateful) => capacities.push((
-            bytes(&stateful.volume.size),
-            "each volume",
-            "raise spec.mode.stateful.storage.size",
-        )),
+        RoomMode::Stateful(stateful) => capacities.push(StorageCapacity {
+            bytes: bytes(&stateful.volume.size),
+            description: "each volume",
+            remedy: "increase spec.mode.stateful.storage.size",
+        }),
         RoomMode::Stateless(Store::Managed(store)) => capacities.extend([
-            (
-                Some(u64::from(managed_store_max_memory_mib(room)) * MIB),
-                "the managed store's memory",
-                "use a store of your own",
-            ),
-            (
-                bytes(&store.size),
-                "the managed store's volume",
-                "raise spec.mode.stateless.store.managed.size",
-            ),
+            StorageCapacity {
+                bytes: Some(u64::from(managed_store_max_memory_mib(room)) * MIB),
+                description: "the managed store's memory",
+                remedy: "use an external store",
+            },
+            StorageCapacity {
+                bytes: bytes(&store.size),
+                description: "the managed store's volume",
+                remedy: "increase spec.mode.stateless.store.managed.size",
+            },
         ]),
         RoomMode::Stateless(Store::External(_)) => {}
     }
-    let problems = capacities.into_iter().filter_map(|(available, place, remedy)| {
-        let available = available.filter(|available| *available < limit * SPACE_AMPLIFICATION)?;
+    let problems = capacities.into_iter().filter_map(|StorageCapacity { bytes, description, remedy }| {
+        let available = bytes.filter(|available| *available < limit * SPACE_AMPLIFICATION)?;
         let (needed, available) =
             (history_size::text(limit * SPACE_AMPLIFICATION), history_size::text(available));
-        Some(format!("{needed} of {place}, which has {available} ({remedy})"))
+        Some(format!("{needed} of {description}, which has {available} ({remedy})"))
     });
     let problems: Vec<String> = problems.collect();
     (!problems.is_empty()).then(|| {
         let message = format!(
-            "a history of {written} needs {}. Or lower spec.chat.history.maxBytes",
+            "a history size limit of {written} requires {}. Alternatively, lower spec.chat.history.maxBytes",
             problems.join(", and ")
         );
         ReasonAndMessage::new(condition_types::LIMIT_DOES_NOT_FIT, message)

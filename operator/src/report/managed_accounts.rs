@@ -13,7 +13,7 @@ use crate::{api::Accounts, observe::Observed, reason::ReasonAndMessage};
 const MAX_LISTED_ENTRIES: usize = 5;
 
 /// Explanation of the accounts Secret's format, appended to messages.
-const FORM: &str = "Each key is the name of an account, such as ann, and its value the password";
+const FORM: &str = "Each key must be an account name, such as ann, and its value the account's password";
 
 pub(super) struct AccountProblems<'a> {
     spec: &'a Accounts,
@@ -22,8 +22,10 @@ pub(super) struct AccountProblems<'a> {
 }
 
 impl<'a> AccountProblems<'a> {
-    /// Returns the problems that the nodes report with the accounts Secret, if any. An updated Secret reaches
-    /// the nodes at different times, so a problem is reported as long as any node still has it.
+    /// Returns the problems that the chat nodes have found in the accounts Secret, if any.
+    ///
+    /// An updated Secret reaches the nodes at different times, so a problem is reported as long as any node
+    /// still sees it.
     pub(super) fn detect(spec: &'a Accounts, observed: &'a Observed) -> Option<Self> {
         let mut readings =
             nodes::up_to_date_statuses(observed).filter_map(|node| node.managed_accounts.as_deref());
@@ -31,8 +33,8 @@ impl<'a> AccountProblems<'a> {
         Some(Self { spec, secret: spec.secret_name.as_deref()?, found })
     }
 
-    /// Returns a `NobodyCanConnect` reason if the room requires accounts, has no OIDC provider, and has no
-    /// account that can sign in.
+    /// Returns a `NobodyCanConnect` reason if sign-in is required, but there is neither a usable account nor
+    /// an OIDC provider.
     pub(super) fn lockout(&self) -> Option<ReasonAndMessage> {
         (self.spec.required && self.spec.oidc.is_none() && self.found.is_locked_out).then(|| {
             let message =
@@ -65,7 +67,7 @@ impl<'a> AccountProblems<'a> {
         match found.usable {
             0 if keys.is_empty() => format!("Secret {secret} has no keys. {FORM}"),
             0 => format!("Secret {secret} has no usable account ({keys}). {FORM}"),
-            _ => format!("the nodes cannot use all of Secret {secret}: {keys}"),
+            _ => format!("Secret {secret} has invalid entries: {keys}"),
         }
     }
 }

@@ -53,16 +53,17 @@ use crate::{
     observe::StoredRoom,
 };
 
-/// Writes the room's status if it has changed, and publishes events for the changes. If a counter update was
-/// postponed by the rate limit, returns the delay after which to reconcile again.
+/// Writes the room's status if it has changed, and publishes events for the changes.
+///
+/// Returns a requeue delay if the write was postponed because only rate-limited counters have changed.
 pub async fn report(
     client: &Client,
     metrics: &Metrics,
     room: &ChatRoom,
-    fresh: ChatRoomStatus,
+    new_status: ChatRoomStatus,
     now: Timestamp,
 ) -> Result<Option<Duration>, Error> {
-    let (status, requeue_after) = status_to_write(room.status.as_ref(), fresh, now);
+    let (status, requeue_after) = status_to_write(room.status.as_ref(), new_status, now);
     if let Some(status) = status
         && write(client, metrics, &room.metadata, &status).await?
     {
@@ -73,8 +74,8 @@ pub async fn report(
 
 /// Writes a room's status. Returns `false` if the room was modified or deleted since it was read.
 ///
-/// The status records which member bootstraps a stateful room. That record must not be lost, so the write is
-/// conditional on the resource version that the operator has read.
+/// The write is conditional on the resource version, so that it cannot overwrite the record of which member
+/// bootstraps a stateful room.
 pub async fn write(
     client: &Client,
     metrics: &Metrics,
@@ -101,37 +102,38 @@ pub async fn write(
     }
 }
 
-/// Decides whether `fresh` needs to be written. Returns the status to write, if any, and the delay after
-/// which to check again.
+/// Decides whether `new_status` needs to be written. Returns the status to write, if any, and the requeue
+/// delay.
 ///
 /// If only counters (connections, history size) have changed, writes are limited to one per
 /// `counters::MIN_UPDATE_INTERVAL`.
 pub fn status_to_write(
     old: Option<&ChatRoomStatus>,
-    mut fresh: ChatRoomStatus,
+    mut new_status: ChatRoomStatus,
     now: Timestamp,
 ) -> (Option<ChatRoomStatus>, Option<Duration>) {
     let Some(old) = old else {
-        fresh.counters_at = Some(Time(now));
-        return (Some(fresh), None);
+        new_status.counters_at = Some(Time(now));
+        return (Some(new_status), None);
     };
-    let total_changed = counters::is_significant_change(old.connections, fresh.connections);
+    let total_changed = counters::is_significant_change(old.connections, new_status.connections);
     let node_changed = || {
-        let mut pairs = old.nodes.iter().zip(&fresh.nodes);
+        let mut pairs = old.nodes.iter().zip(&new_status.nodes);
         pairs.any(|(old, new)| counters::is_significant_change(old.connections, new.connections))
     };
-    let counters_changed = total_changed || old.history != fresh.history || node_changed();
+    let counters_changed = total_changed || old.history != new_status.history || node_changed();
     let wait = old.counters_at.as_ref().map_or(Duration::ZERO, |at| {
         let since = now.duration_since(at.0).max(SignedDuration::ZERO).unsigned_abs();
         counters::MIN_UPDATE_INTERVAL.saturating_sub(since)
     });
-    let equal_except_counters = without_counters(old) == without_counters(&fresh);
+    let equal_except_counters = without_counters(old) == without_counters(&new_status);
     match (equal_except_counters, counters_changed) {
         (true, false) => (None, None),
         (true, true) if !wait.is_zero() => (None, Some(wait)),
         _ => {
-            fresh.counters_at = old.counters_at.clone().filter(|_| !counters_changed).or(Some(Time(now)));
-            (Some(fresh), None)
+            new_status.counters_at =
+                old.counters_at.clone().filter(|_| !counters_changed).or(Some(Time(now)));
+            (Some(new_status), None)
         }
     }
 }

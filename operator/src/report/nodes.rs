@@ -22,18 +22,20 @@ use crate::{
     reason::{ReasonAndMessage, kubectl_command},
 };
 
-/// Summary of a room's nodes.
+/// Summary of the state of a room's chat nodes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeOverview {
     pub rows: Vec<NodeSummary>,
-    /// Number of nodes on which clients can join and send messages.
+    /// Number of chat nodes that are serving clients.
     pub serving: i32,
-    /// Number of nodes that pass their readiness probe but do not respond to the operator.
+    /// Number of chat nodes whose state is unknown, because they pass their readiness probe but do not
+    /// respond to the operator.
     pub unknown: i32,
     /// Number of nodes that are being stopped.
     pub stopping: i32,
-    /// The most relevant reason why a node is not serving, if any. Problems of the store's pod come first,
-    /// and terminating nodes come last.
+    /// The most important reason why a chat node is not serving, if any.
+    ///
+    /// A problem with the database pod has the highest priority, and a terminating node has the lowest.
     pub problem: Option<Problem>,
 }
 
@@ -142,8 +144,8 @@ pub fn reported_status(view: Option<&NodeView>) -> Option<&NodeStatus> {
     }
 }
 
-/// Returns the statuses of the nodes that have loaded the room's current state (serving or read-only), in pod
-/// order.
+/// Returns the statuses of the chat nodes that have loaded the room's current state, in pod order. These
+/// nodes are either serving or read-only.
 pub(super) fn up_to_date_statuses(observed: &Observed) -> impl Iterator<Item = &NodeStatus> {
     let statuses = observed
         .pods
@@ -194,11 +196,17 @@ fn not_serving_problem(
         Some(NodeView::Reported(status)) => match status.state {
             NodeState::Serving => {}
             NodeState::Recovering => {
-                let does = if store::has_opened_log(status) { "is reading its log" } else { "is starting" };
-                return node_problem(condition_types::NODE_RECOVERING, &name, does, status);
+                let activity =
+                    if store::has_opened_log(status) { "is reading its log" } else { "is starting" };
+                return node_problem(condition_types::NODE_RECOVERING, &name, activity, status);
             }
             NodeState::ReadOnly => {
-                return node_problem(condition_types::NODE_READ_ONLY, &name, "accepts no messages", status);
+                return node_problem(
+                    condition_types::NODE_READ_ONLY,
+                    &name,
+                    "is not accepting messages",
+                    status,
+                );
             }
             NodeState::Draining => {
                 return node_problem(
@@ -217,16 +225,16 @@ fn not_serving_problem(
         Some(NodeView::Stopped) => {
             return temporary_problem(
                 condition_types::STOPPING,
-                format!("node {name} has stopped on request"),
+                format!("node {name} was asked to stop and has stopped"),
             );
         }
         Some(NodeView::Unreachable(why)) => {
             let host = kubernetes_node_name(pod);
-            let doubt =
+            let caveat =
                 if pods::is_ready(pod) { "; its pod is ready, so it may still serve clients" } else { "" };
             return temporary_problem(
                 condition_types::NODE_SILENT,
-                format!("node {name} on Kubernetes node {host} is not answering: {why}{doubt}"),
+                format!("node {name} on Kubernetes node {host} is not responding: {why}{caveat}"),
             );
         }
         Some(NodeView::Connecting) | None => {
@@ -252,10 +260,10 @@ fn not_serving_problem(
     None
 }
 
-/// Returns the reason why a stateful node is not a full member of the room's Raft cluster, or `None` if it is
-/// one.
+/// Returns the reason why a chat node is not a full member of the room's Raft cluster. Returns `None` for a
+/// full member or a stateless node.
 fn membership_problem(name: &str, status: &NodeStatus) -> Option<Problem> {
-    let (reason, does) = match status.cluster.as_ref()?.membership {
+    let (reason, activity) = match status.cluster.as_ref()?.membership {
         Membership::Member => return None,
         Membership::Waiting => {
             (condition_types::NODE_WAITING, "has an empty volume and is waiting to join the room")
@@ -266,19 +274,20 @@ fn membership_problem(name: &str, status: &NodeStatus) -> Option<Problem> {
         }
         Membership::Removed => (condition_types::NODE_REMOVED, "was removed from the room"),
     };
-    node_problem(reason, name, does, status)
+    node_problem(reason, name, activity, status)
 }
 
-/// Describes a terminating pod. `lost` means that the pod cannot terminate because its Kubernetes node is
+/// Describes a terminating pod. `is_lost` means that the pod is stuck because its Kubernetes node is
 /// unresponsive.
-pub(super) fn terminating_problem(pod: &Pod, lost: bool) -> Option<Problem> {
+pub(super) fn terminating_problem(pod: &Pod, is_lost: bool) -> Option<Problem> {
     let (name, host) = (pod.name_any(), kubernetes_node_name(pod));
-    if lost {
+    if is_lost {
         return temporary_problem(
             condition_types::NODE_LOST,
             format!(
-                "pod {name} cannot be stopped: Kubernetes node {host} is not answering. Bring {host} back, or, if it is \
-                 off for good, run `kubectl taint node {host} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`"
+                "pod {name} cannot be stopped: Kubernetes node {host} is not responding. Bring {host} back \
+                 online or, if it is permanently shut down, run `kubectl taint node {host} \
+                 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`"
             ),
         );
     }
@@ -359,9 +368,9 @@ fn no_pod_problem(room: &str, mode: &Mode, observed: &Observed) -> Problem {
     Problem::temporary(condition_types::CREATING, message)
 }
 
-fn node_problem(reason: &str, name: &str, does: &str, status: &NodeStatus) -> Option<Problem> {
+fn node_problem(reason: &str, name: &str, activity: &str, status: &NodeStatus) -> Option<Problem> {
     let why = if status.reason.is_empty() { String::new() } else { format!(": {}", status.reason) };
-    temporary_problem(reason, format!("node {name} {does}{why}"))
+    temporary_problem(reason, format!("node {name} {activity}{why}"))
 }
 
 fn temporary_problem(reason: &str, message: String) -> Option<Problem> {

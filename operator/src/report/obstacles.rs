@@ -8,8 +8,9 @@ use crate::{
     reason::ReasonAndMessage,
 };
 
-/// Updates `readiness` with the errors from writing the room's objects. The room stays ready unless an object
-/// that clients depend on has a permanent error.
+/// Updates `readiness` with the errors that occurred while writing the room's Kubernetes objects.
+///
+/// The room stays ready unless an object that clients depend on has a permanent error.
 pub(super) fn add_to_readiness(
     mut readiness: Readiness,
     obstacles: &[Obstacle],
@@ -33,8 +34,8 @@ pub(super) fn add_to_readiness(
     Readiness { stalled: Some(stalled), reconciling: None, ..readiness }
 }
 
-/// Describes the permanent write errors that prevent backups until an administrator intervenes, or returns
-/// `None` if there are none.
+/// Describes the permanent errors from writing the Kubernetes objects that backups need, or returns `None` if
+/// there are none.
 pub(super) fn describe_backup_errors(obstacles: &[Obstacle]) -> Option<String> {
     Some(join_messages(permanent_errors(obstacles).filter(|obstacle| obstacle.part == Purpose::Backup)))
         .filter(|text| !text.is_empty())

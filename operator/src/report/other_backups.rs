@@ -10,16 +10,18 @@ use crate::{
 };
 
 /// Returns a message suffix that lists the other backups that a restore could have used, or an empty string.
-/// The restore picks the latest backup, which may belong to a room that started empty.
+///
+/// A restore picks the latest backup by default, which may be a backup of an empty room.
 pub(super) fn alternatives_suffix(others: &[OtherBackup]) -> String {
     format_suffix(
-        "That was the newest. The folder also has backups of other rooms or histories",
+        "That was the latest backup. The backup location also contains backups of other rooms or other data",
         others.iter(),
     )
 }
 
-/// Returns a message suffix that lists the backups of earlier rooms with the same name. Returns an empty
-/// string if there are none, or if this room was restored from a backup.
+/// Returns a message suffix that lists the backups of earlier rooms with the same name.
+///
+/// The suffix is empty if there are no such backups, or if this room was restored from a backup.
 pub(super) fn predecessors_suffix(chat_room: &ChatRoom, last: Option<&LastBackup>) -> String {
     let restore = chat_room.status.as_ref().and_then(|status| status.restore.as_ref());
     let is_restored = restore.is_some_and(|result| result.restored);
@@ -30,12 +32,12 @@ pub(super) fn predecessors_suffix(chat_room: &ChatRoom, last: Option<&LastBackup
     let others =
         last.iter().flat_map(|last| &last.others).filter(|other| !is_restored && !is_own(&other.name));
     format_suffix(
-        "The folder also has backups of an earlier room of this name, from which this one was not restored",
+        "The backup location also contains backups of an earlier room with the same name, which were not restored",
         others,
     )
 }
 
-fn format_suffix<'a>(found: &str, others: impl Iterator<Item = &'a OtherBackup>) -> String {
+fn format_suffix<'a>(introduction: &str, others: impl Iterator<Item = &'a OtherBackup>) -> String {
     let described =
         |other: &OtherBackup| format!("{} ({}, {})", other.name, other.taken_at.0, size_text(other.bytes));
     let newest: Vec<_> = others.map(described).collect();
@@ -43,8 +45,8 @@ fn format_suffix<'a>(found: &str, others: impl Iterator<Item = &'a OtherBackup>)
         return String::new();
     }
     format!(
-        ". {found}; the newest of each: {}. To continue from one, create the room again with its name in \
-         spec.restore.backup",
+        ". {introduction}; the latest of each: {}. To restore one of them, recreate the room with the \
+         backup's name in spec.restore.backup",
         newest.join(", ")
     )
 }

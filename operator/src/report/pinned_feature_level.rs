@@ -10,7 +10,7 @@ use contract::{
 use super::condition_types::{self, ConditionStatus, RoomCondition};
 use crate::reason::ReasonAndMessage;
 
-/// Describes a room that is pinned to a lower feature level than some of its settings require.
+/// Settings that are ignored because the room is pinned to an older feature level (log format version).
 pub(super) struct PinnedFeatureLevel {
     level: u16,
     /// Paths of the spec fields that have no effect at the pinned level.
@@ -21,32 +21,36 @@ pub(super) struct PinnedFeatureLevel {
 }
 
 impl PinnedFeatureLevel {
-    /// Returns the settings that are ignored at the pinned level, or `None` if there are none or the level is
-    /// not pinned. `reached` is the current feature level of the room's log, which never decreases.
-    pub(super) fn detect(config: &NodeConfig, reached: Option<u16>) -> Option<Self> {
-        let level = config.feature_level?.max(reached.unwrap_or_default());
-        let mut fields = if level < ACCOUNTS { fields_requiring_accounts(config) } else { Vec::new() };
+    /// Returns the settings that the pinned feature level does not support, or `None` if there are none or no
+    /// level is pinned.
+    ///
+    /// `current_level` is the feature level of the room's log, which never decreases.
+    pub(super) fn detect(config: &NodeConfig, current_level: Option<u16>) -> Option<Self> {
+        let level = config.feature_level?.max(current_level.unwrap_or_default());
+        let mut ignored_fields =
+            if level < ACCOUNTS { fields_requiring_accounts(config) } else { Vec::new() };
         let ignores_period =
             level < GRACE_PERIOD && config.chat.deletion_grace_period != DEFAULT_GRACE_PERIOD;
-        fields.extend(ignores_period.then_some("spec.chat.deletionGracePeriod"));
-        let needed = if ignores_period { GRACE_PERIOD } else { ACCOUNTS };
+        ignored_fields.extend(ignores_period.then_some("spec.chat.deletionGracePeriod"));
+        let required_level = if ignores_period { GRACE_PERIOD } else { ACCOUNTS };
         let accounts_required = level < ACCOUNTS && config.accounts.required;
-        (!fields.is_empty()).then_some(Self {
+        (!ignored_fields.is_empty()).then_some(Self {
             level,
-            ignored_fields: fields,
-            required_level: needed,
+            ignored_fields,
+            required_level,
             accounts_required,
         })
     }
 
-    /// Returns a `NobodyCanConnect` reason if the room requires accounts but its feature level does not
-    /// support them.
+    /// Returns a `NobodyCanConnect` reason if sign-in is required, but the pinned feature level does not
+    /// support accounts.
     pub(super) fn lockout(&self) -> Option<ReasonAndMessage> {
         let Self { level, accounts_required, .. } = self;
         accounts_required.then(|| {
             let message = format!(
-                "nobody can connect: spec.chat.accounts.required is true, but the room is held at feature level {level}, \
-                 and accounts exist from level {ACCOUNTS} on. {}, or required to false",
+                "nobody can connect: spec.chat.accounts.required is true, but the room is pinned to feature \
+                 level {level}, and accounts require level {ACCOUNTS}. {}, or set \
+                 spec.chat.accounts.required to false",
                 remedy(ACCOUNTS)
             );
             ReasonAndMessage::new(condition_types::NOBODY_CAN_CONNECT, message)
@@ -54,12 +58,12 @@ impl PinnedFeatureLevel {
     }
 
     pub(super) fn condition(&self) -> RoomCondition {
-        let Self { level, ignored_fields: fields, required_level: needed, .. } = self;
+        let Self { level, ignored_fields, required_level, .. } = self;
         let message = format!(
-            "the room is held at feature level {level}, at which these settings have no effect: {}. They need level \
-             {needed}. {}",
-            fields.join(", "),
-            remedy(*needed)
+            "the room is pinned to feature level {level}, at which these settings have no effect: {}. They \
+             require level {required_level}. {}",
+            ignored_fields.join(", "),
+            remedy(*required_level)
         );
         RoomCondition {
             type_: condition_types::SETTINGS_IGNORED,
@@ -69,16 +73,14 @@ impl PinnedFeatureLevel {
     }
 }
 
-/// Returns advice on how to raise the feature level to `level`. The advice also works for rooms pinned by the
-/// operator's `--feature-level` flag.
+/// Returns the part of a status message that explains how to raise the feature level to `level`.
+///
+/// The advice also works for rooms pinned by the operator's `--feature-level` flag.
 fn remedy(level: u16) -> String {
-    format!(
-        "Set spec.node.featureLevel to {level} (the nodes cannot go back to an earlier version after that)"
-    )
+    format!("Set spec.node.featureLevel to {level} (the nodes cannot be downgraded afterwards)")
 }
 
-/// Returns the paths of the spec fields that are set and only take effect at a feature level that supports
-/// accounts.
+/// Returns the paths of the configured spec fields that require support for user accounts.
 fn fields_requiring_accounts(config: &NodeConfig) -> Vec<&'static str> {
     let accounts = &config.accounts;
     let channels = &config.chat.channels;

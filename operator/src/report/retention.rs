@@ -17,10 +17,11 @@ pub(super) fn deadline(observed: &Observed) -> Option<Timestamp> {
 /// Returns the `RetentionHeld` condition while a lowered backup retention has not taken effect yet.
 pub(super) fn held_condition(observed: &Observed) -> Option<RoomCondition> {
     let cron_job = observed.backups.objects.cron_job.as_deref()?;
-    let PendingReduction { deadline, description: lowered_to, .. } = retention::pending_reduction(cron_job)?;
+    let PendingReduction { deadline, description, .. } = retention::pending_reduction(cron_job)?;
     let message = format!(
-        "spec.backup was lowered to {lowered_to}. Backups are kept as before until {deadline}, in case that was a \
-         mistake. To apply it now, run {}: the operator creates it again",
+        "the retention in spec.backup was lowered to {description}. In case that was a mistake, the previous \
+         retention applies until {deadline}. To apply the change now, run {}; the operator recreates the \
+         CronJob",
         kubectl_command(&observed.namespace, &format!("delete cronjob {}", cron_job.name_any()))
     );
     Some(RoomCondition {

@@ -12,9 +12,13 @@ use super::{
 };
 use crate::{apply::Obstacle, build, observe::Observed, reason::ReasonAndMessage};
 
-/// Returns the `SignInUnrestricted` condition if the sign-in rules are not enforced, or if any user of the
-/// OIDC provider can get an account name derived from an email address. `level` is the log's feature level,
-/// or `None` if no node is serving.
+/// Returns the `SignInUnrestricted` condition if OIDC sign-in may be open to more users than intended.
+///
+/// This is the case if:
+/// - the sign-in rules are not enforced at the room's feature level, or
+/// - any user of the provider can get an account name derived from an email address.
+///
+/// `level` is the log's feature level, or `None` if no chat node is serving.
 pub(super) fn unrestricted_condition(
     result: ReconcileResult<'_>,
     observed: &Observed,
@@ -49,13 +53,13 @@ fn level_too_low(
     let remedy = if config.feature_level.is_some_and(|held| held < SIGN_IN_RULES) {
         format!("Set spec.node.featureLevel to {SIGN_IN_RULES}")
     } else {
-        "Wait for the rollout; if spec.node.image names an older version, remove it".to_owned()
+        "Wait for the rollout to finish; if spec.node.image is set to an older version, unset it".to_owned()
     };
     let message = format!(
-        "the rules for people of the identity provider need feature level {SIGN_IN_RULES}, and the room is at {level}. \
-         Nodes older than 0.4.0 refuse the configuration, and admit everybody as before. Newer ones check \
-         spec.chat.accounts.oidc.allow at each sign-in, but end no session; operatorRules and links have no effect. \
-         {remedy}"
+        "the sign-in rules for the identity provider require feature level {SIGN_IN_RULES}, but the room is \
+         at level {level}. Nodes older than 0.4.0 reject the configuration and still admit all users. Newer \
+         nodes check spec.chat.accounts.oidc.allow at each sign-in, but do not close existing sessions; \
+         operatorRules and links have no effect. {remedy}"
     );
     Some(ReasonAndMessage::new(condition_types::RULES_NOT_ENFORCED, message))
 }
@@ -64,10 +68,11 @@ fn names_from_addresses(provider: &IdentityProvider) -> Option<ReasonAndMessage>
     let IdentityProvider { issuer, username_claim, .. } = provider;
     (!provider.excludes_strangers() && may_be_address(username_claim)).then(|| {
         let message = format!(
-            "everybody whom {issuer} knows can sign in, and account names come from the claim {username_claim}, which \
-             may be an email address: ann@other.example becomes ann. New accounts with such a name get no operator \
-             rights by it. Say who may sign in with spec.chat.accounts.oidc.allow, such as [{{domains: [example.org]}}]; \
-             if the provider knows only your people, [{{claims: {{iss: [\"{issuer}\"]}}}}]"
+            "every user of {issuer} can sign in, and account names come from the claim {username_claim}, \
+             which may be an email address: ann@other.example becomes ann. A new account gets no operator \
+             rights from such a name. Restrict who may sign in with spec.chat.accounts.oidc.allow, such as \
+             [{{domains: [example.org]}}]. If the provider has only your own users, use \
+             [{{claims: {{iss: [\"{issuer}\"]}}}}]"
         );
         ReasonAndMessage::new(condition_types::NAMES_FROM_ADDRESSES, message)
     })
@@ -83,16 +88,16 @@ mod tests {
         testing::{Model, small_room},
     };
 
-    fn set_provider(model: &mut Model, more: &Value) {
+    fn set_provider(model: &mut Model, overrides: &Value) {
         let mut oidc = json!({"issuer": "https://accounts.google.com", "clientId": "chat"});
-        oidc.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        oidc.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
         model.edit(|spec| spec.chat.accounts.oidc = serde_json::from_value(oidc.clone()).unwrap());
         model.settle();
     }
 
-    fn room_with(more: &Value) -> Model {
+    fn room_with(overrides: &Value) -> Model {
         let mut model = Model::new(small_room());
-        set_provider(&mut model, more);
+        set_provider(&mut model, overrides);
         model
     }
 

@@ -53,9 +53,9 @@ pub(super) fn stalled_reason(
     let missing = cluster.shards_with_missing_history();
     if !missing.is_empty() && !room.is_restore_unrecorded {
         let message = format!(
-            "no node has the older history of {}, so those pages and all backups fail. Start the nodes whose volumes may \
-             have it, or restore a backup into a new room. To go on without it, set \
-             spec.mode.stateful.abandonHistoryOf to \"{}\"",
+            "no node has the older history of {}, so requests for that history and all backups fail. Start \
+             the nodes whose volumes may contain it, or restore a backup into a new room. To continue \
+             without that history, set spec.mode.stateful.abandonHistoryOf to \"{}\"",
             name_shards(&missing),
             stateful.cluster_id.as_ref()?
         );
@@ -66,8 +66,8 @@ pub(super) fn stalled_reason(
     }
     let size = cluster.required_volume_size(stateful, |_| (1..=stateful.shards).collect())?;
     let message = format!(
-        "history stays split, because all of it does not fit on each volume: set spec.mode.stateful.storage.size to at \
-         least {size}, or splitHistory to true again"
+        "the history stays split, because the volumes are too small to hold all of it: set \
+         spec.mode.stateful.storage.size to at least {size}, or set splitHistory back to true"
     );
     Some(ReasonAndMessage::new(condition_types::HISTORY_STAYS_SPLIT, message))
 }

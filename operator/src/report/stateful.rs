@@ -17,17 +17,19 @@ use crate::{
     validate::Stateful,
 };
 
-/// Returns the detail of the `Stalled` condition if the room's volumes are lost or hold data that does not
-/// belong together.
+/// Returns the reason and message of the `Stalled` condition if the room's volumes are lost or contain
+/// conflicting data.
 pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
     let Bootstrap::VolumeFault(volume_fault) = &view.bootstrap else { return None };
     Some(match volume_fault {
         VolumeFault::VolumesLost { id } => ReasonAndMessage::new(
             condition_types::VOLUMES_LOST,
             format!(
-                "all data of the room (cluster {id}) is gone: every node has an empty volume. Delete the ChatRoom \
-                 and its PersistentVolumeClaims, and create it again: with a backup in spec.restore it continues, \
-                 otherwise it starts empty"
+                "all data of the room (cluster {id}) is lost: every node has an empty volume. To restore a \
+                 backup, delete the ChatRoom and its PersistentVolumeClaims, and create it again with the \
+                 backup in spec.restore. To continue with an empty room, accept the loss with the annotation \
+                 {}; the DataLost condition shows the command",
+                names::ACCEPT_DATA_LOSS_ANNOTATION
             ),
         ),
         VolumeFault::BootstrapMemberLost { member } => ReasonAndMessage::new(
@@ -40,10 +42,10 @@ pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<R
         VolumeFault::SeveralRestored { claims } => ReasonAndMessage::new(
             condition_types::VOLUMES_MIXED,
             format!(
-                "the volumes of the PersistentVolumeClaims {} were restored from backups. Those may be of different \
-                 moments, and nodes that start from them can lose messages unnoticed. Keep the claim with the newest \
-                 data and delete the others, for example with {}: the room then continues with \
-                 that volume, and the other nodes copy its data",
+                "the volumes of the PersistentVolumeClaims {} were restored from backups. The backups may be \
+                 from different times, so starting the nodes from them could silently lose messages. Keep \
+                 the PVC with the latest data and delete the others, for example with {}. The room then \
+                 continues with that volume, and the other nodes copy its data",
                 claims.join(", "),
                 kubectl_command(namespace, &format!("delete pvc {}", claims[1..].join(" "))),
             ),
@@ -52,8 +54,8 @@ pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<R
             ReasonAndMessage::new(
                 condition_types::VOLUMES_MIXED,
                 format!(
-                    "the nodes {} have yet to join the recovered room. They do so by themselves, and bring history that no \
-                 other node may have: keep their volumes",
+                    "the nodes {} have not joined the recovered room yet, and will do so automatically. Keep \
+                     their volumes, which may contain history that no other node has",
                     pods.join(", ")
                 ),
             )
@@ -78,16 +80,19 @@ pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<R
     })
 }
 
-/// Returns whether one of `clusters` was abandoned by an unsafe recovery of a room with split history. The
-/// volumes of that cluster may hold history that no other node has.
+/// Returns whether the volumes of one of `clusters` may hold message history that no other node has.
+///
+/// This is possible if an unsafe recovery abandoned that Raft cluster, and each node stored only part of the
+/// history.
 fn may_hold_unique_history(view: &StatefulView<'_>, clusters: &[String]) -> bool {
     let is_split = view.stateful.splits_history || view.cluster.history_reports().next().is_some();
     is_split
         && view.stateful.unsafe_recovery.as_ref().is_some_and(|it| clusters.contains(&it.abandoned_cluster))
 }
 
-/// Returns a `MajorityLost` reason if a shard has lost the disks of a majority of its voters. The room
-/// accepts no messages until an administrator decides how to recover it.
+/// Returns a `MajorityLost` reason if a majority of a shard's voters have lost their disks.
+///
+/// The room then accepts no messages until an administrator decides how to recover it.
 pub(super) fn majority_lost(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
     let RecoveryCandidate { gone, unreachable, pod, member, cluster, loss } = view.recovery.as_ref()?;
     let first = match &unreachable[..] {
@@ -101,22 +106,25 @@ pub(super) fn majority_lost(view: &StatefulView<'_>, namespace: &str) -> Option<
     Some(ReasonAndMessage::new(
         condition_types::MAJORITY_LOST,
         format!(
-            "the disks of {} are gone, which leaves a shard without a majority of its voters: the room cannot accept \
-             messages. If these disks still exist, bring them back{first}. Otherwise the room can continue with the data of node \
-             {pod}, the most complete that is left: {annotate}. Data loss: {}",
+            "the disks of {} are lost, which leaves a shard without a majority of its voters: the room \
+             cannot accept messages. If these disks still exist, reattach them. Otherwise, the room can \
+             continue with the data of node {pod}, which is the most complete{first}. To continue from \
+             {pod}, run {annotate}. Data loss: {}",
             gone.join(", "),
             loss.describe(nodes::format_unix_millis),
         ),
     ))
 }
 
-/// Returns the detail of the `Reconciling` condition for a pending bootstrap, membership change, rollout or
-/// change of fault tolerance. The room may already be serving clients.
+/// Returns the reason and message of the `Reconciling` condition for a stateful room.
+///
+/// Covers a pending bootstrap, membership change, rollout or change of fault tolerance. The room may already
+/// be serving clients.
 pub(super) fn reconciling_reason(view: &StatefulView<'_>) -> Option<ReasonAndMessage> {
     let StatefulView { cluster, bootstrap, scale_plan, rollout, .. } = view;
     match bootstrap {
         Bootstrap::Record { member } => {
-            let message = format!("member {member} is chosen to bootstrap the room");
+            let message = format!("member {member} was chosen to bootstrap the room");
             return Some(ReasonAndMessage::new(condition_types::BOOTSTRAPPING, message));
         }
         Bootstrap::Request { pod, .. } => {
@@ -129,7 +137,7 @@ pub(super) fn reconciling_reason(view: &StatefulView<'_>) -> Option<ReasonAndMes
     }
     if let Some(blocked_by) = &scale_plan.blocked_by {
         let after = match rollout {
-            Rollout::Blocked { .. } => "; the rollout of the new spec continues after that",
+            Rollout::Blocked { .. } => "; the rollout of the new spec will continue afterwards",
             _ => "",
         };
         return Some(ReasonAndMessage::new(
@@ -162,15 +170,15 @@ fn tolerance_pending(stateful: &Stateful, cluster: &ClusterView<'_>) -> Option<R
     let Stateful { tolerate, declared_tolerance, .. } = *stateful;
     if tolerate != declared_tolerance {
         let message = format!(
-            "mode.stateful.tolerate.nodeFailures stays {tolerate} until the room has feature level {AGREED_TOLERANCE}: \
-             give its nodes a newer image, and remove spec.node.featureLevel and the operator's --feature-level if \
-             they are lower"
+            "spec.mode.stateful.tolerate.nodeFailures stays {tolerate} until the room reaches feature level \
+             {AGREED_TOLERANCE}: upgrade the nodes' image, and remove spec.node.featureLevel and the \
+             operator's --feature-level flag if they are set to a lower level"
         );
         return Some(ReasonAndMessage::new(condition_types::CHANGING_MEMBERS, message));
     }
     let agreed = cluster.directory_report?.tolerate.filter(|&agreed| agreed != tolerate)?;
     Some(ReasonAndMessage::new(
         condition_types::CHANGING_MEMBERS,
-        format!("the nodes are changing how many of them may fail, from {agreed} to {tolerate}"),
+        format!("the nodes are changing the number of tolerated node failures from {agreed} to {tolerate}"),
     ))
 }

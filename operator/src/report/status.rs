@@ -46,8 +46,9 @@ pub enum ReconcileResult<'a> {
     Applied(&'a Room, &'a Outcome),
 }
 
-/// Builds a room's status from the observed state and the result of a reconcile. The connection counters are
-/// current; the caller rate-limits their updates.
+/// Builds a room's status from the observed state and the result of a reconcile.
+///
+/// The result always has the current connection counts. The caller limits how often they are written.
 pub fn status(
     chat_room: &ChatRoom,
     observed: &Observed,
@@ -63,23 +64,26 @@ pub fn status(
     let nodes = nodes::summarize(&name, mode, observed, now);
     let feature_level = feature_level(observed, old);
     let (valid, outcome) = result.applied().unzip();
-    let held_level = valid.and_then(|room| PinnedFeatureLevel::detect(&room.config, feature_level));
+    let pinned_level = valid.and_then(|room| PinnedFeatureLevel::detect(&room.config, feature_level));
     let account_problems = AccountProblems::detect(&chat_room.spec.chat.accounts, observed);
-    let lockout = lockout_reason(held_level.as_ref(), account_problems.as_ref());
+    let lockout = lockout_reason(pinned_level.as_ref(), account_problems.as_ref());
     let readiness = readiness(&nodes, observed, view, result, now);
     let readiness = with_lockout_and_write_errors(readiness, lockout, result, old_conditions);
     let hibernation = Hibernation::detect(chat_room, observed, now);
     let old_conditions = &*reset_ready_on_restart(old_conditions, &readiness, hibernation.is_some());
-    let (late, readiness) = match &hibernation {
+    let (deadline_exceeded, readiness) = match &hibernation {
         Some(hibernation) => (None, hibernation.adjust_readiness(readiness)),
         None => (deadline_exceeded_reason(&readiness, old_conditions, now), readiness),
     };
     let last_backup = backup::last_successful(chat_room, observed, now);
-    let lacks_volumes = hibernation.as_ref().is_some_and(Hibernation::has_lost_all_volumes);
+    let volumes_missing = hibernation.as_ref().is_some_and(Hibernation::has_lost_all_volumes);
     let (DataRecord { data, loss }, is_loss_accepted) =
-        data_loss::update_record(chat_room, observed, view, last_backup.as_ref(), lacks_volumes, now);
-    let stalled =
-        readiness.stalled.clone().or(late).or_else(|| loss.as_ref().map(|_| data_loss::stalled_reason()));
+        data_loss::update_record(chat_room, observed, view, last_backup.as_ref(), volumes_missing, now);
+    let stalled = readiness
+        .stalled
+        .clone()
+        .or(deadline_exceeded)
+        .or_else(|| loss.as_ref().map(|_| data_loss::stalled_reason()));
     let summary = summary(&readiness, stalled.as_ref(), result);
     let message = status_message(&readiness, stalled.as_ref());
     let rolled_out = rolled_out_condition(&readiness, stalled.as_ref(), chat_room.spec.paused);
@@ -93,7 +97,7 @@ pub fn status(
     room_conditions.extend(store::reachable_condition(mode, observed, now));
     let is_autoscaled = chat_room.spec.autoscaling.is_some();
     room_conditions.extend(autoscaler_conflict(&name, is_autoscaled, &observed.autoscalers));
-    room_conditions.extend(held_level.map(|held| held.condition()));
+    room_conditions.extend(pinned_level.map(|pinned| pinned.condition()));
     let serving_level = feature_level.filter(|_| nodes.serving + nodes.unknown > 0);
     room_conditions.extend(sign_in::unrestricted_condition(result, observed, serving_level));
     room_conditions.extend(accounts_invalid_condition(chat_room, observed, account_problems, old_conditions));
@@ -165,8 +169,10 @@ impl<'a> ReconcileResult<'a> {
     }
 }
 
-/// Marks a ready room as stalled if `lockout` says that no client can connect, then adds the errors from writing the
-/// room's objects.
+/// Adds two kinds of problems to `readiness`: a sign-in lockout, and errors from writing Kubernetes objects.
+///
+/// `lockout` is the reason why no client can sign in, if there is one. It marks an otherwise ready room as
+/// stalled.
 fn with_lockout_and_write_errors(
     readiness: Readiness,
     lockout: Option<ReasonAndMessage>,
@@ -183,7 +189,10 @@ fn with_lockout_and_write_errors(
     }
 }
 
-/// Returns `status.message`: the `Stalled` or `Reconciling` message of a ready room, and otherwise the `Ready` message.
+/// Returns `status.message`.
+///
+/// A ready room shows its `Stalled` or `Reconciling` message, if it has one. In all other cases, the `Ready`
+/// message is shown.
 fn status_message(readiness: &Readiness, stalled: Option<&ReasonAndMessage>) -> String {
     match stalled.or(readiness.reconciling.as_ref()) {
         Some(detail) if readiness.ready => detail.message.clone(),
@@ -199,8 +208,9 @@ fn lockout_reason(
     pinned_level.and_then(PinnedFeatureLevel::lockout).or_else(|| account_problems?.lockout())
 }
 
-/// Returns the `AccountsInvalid` condition, if it applies. While no node can report on the accounts Secret, the previous
-/// condition is kept.
+/// Returns the `AccountsInvalid` condition if the accounts Secret has problems.
+///
+/// While no chat node can report on the Secret, the previous condition is kept.
 fn accounts_invalid_condition(
     chat_room: &ChatRoom,
     observed: &Observed,
@@ -221,30 +231,32 @@ fn mode_name(mode: &Mode) -> &'static str {
     }
 }
 
-/// Returns the `old` conditions, omitting `Ready` if the room was stopped intentionally and is starting
-/// again. This restarts the progress deadline, which counts from the last transition of `Ready`.
-fn reset_ready_on_restart(old: &[Condition], readiness: &Readiness, hibernates: bool) -> Vec<Condition> {
+/// Returns the `old` conditions, without `Ready` if the room is starting after an intentional stop.
+///
+/// This restarts the progress deadline, which is measured from the last transition of `Ready`.
+fn reset_ready_on_restart(old: &[Condition], readiness: &Readiness, is_hibernating: bool) -> Vec<Condition> {
     let stop_reasons =
         [condition_types::SCALED_TO_ZERO, condition_types::PAUSED, condition_types::HIBERNATING];
-    let has_ended = |old: &Condition| {
+    let is_stale_stop = |old: &Condition| {
         old.type_ == condition_types::READY
             && stop_reasons.contains(&old.reason.as_str())
             && old.reason != readiness.detail.reason
-            && !hibernates
+            && !is_hibernating
     };
-    old.iter().filter(|old| !has_ended(old)).cloned().collect()
+    old.iter().filter(|old| !is_stale_stop(old)).cloned().collect()
 }
 
-/// Returns the previous condition of the given type with status `True`, if there was one. Used to keep a
-/// warning that cannot be re-evaluated at the moment.
+/// Copies a warning condition from the previous status, if it was present. Used when the warning cannot be
+/// re-evaluated at the moment.
 fn carry_over_warning(old: &[Condition], type_: &'static str) -> Option<RoomCondition> {
     let old = condition_types::find(old, type_)?;
     let detail = ReasonAndMessage::new(&old.reason, old.message.clone());
     Some(RoomCondition { type_, status: ConditionStatus::True, detail })
 }
 
-/// Returns the previous warnings that were derived from a valid spec. They still apply while the spec is
-/// invalid, because the nodes keep running with the last valid spec.
+/// Copies the warning conditions about the spec from the previous status.
+///
+/// Used while the spec is invalid, because the chat nodes keep running with the last valid spec.
 fn carry_over_spec_warnings(old: &[Condition]) -> impl Iterator<Item = RoomCondition> {
     let types = [condition_types::SETTINGS_IGNORED, condition_types::FAILOVER_LIMITED];
     types.into_iter().filter_map(move |type_| carry_over_warning(old, type_))
@@ -257,8 +269,8 @@ fn progress_deadline(conditions: &[Condition]) -> Option<Timestamp> {
     (ready.status != "True").then(|| ready.last_transition_time.0 + PROGRESS_DEADLINE)
 }
 
-/// Returns the next time at which a deadline or schedule changes the status without any other event, if there
-/// is one.
+/// Returns the next time at which the status must be recomputed because a deadline expires or a backup is
+/// due.
 pub fn next_status_change(
     status: &ChatRoomStatus,
     observed: &Observed,
@@ -282,7 +294,7 @@ pub fn next_status_change(
         .min()
 }
 
-/// Returns a `ProgressDeadlineExceeded` reason if a reconciling room has not been ready for
+/// Returns a `ProgressDeadlineExceeded` reason if the room has been reconciling without becoming ready for
 /// `PROGRESS_DEADLINE`.
 fn deadline_exceeded_reason(
     readiness: &Readiness,
@@ -336,8 +348,10 @@ fn room_conditions(
     room_conditions
 }
 
-/// Builds the `RolledOut` condition, which deployment pipelines can wait for. They cannot use `Ready`, which
-/// stays true during a rollout, and `kubectl wait` cannot wait for `Reconciling` to be absent.
+/// Builds the `RolledOut` condition, which deployment pipelines can wait for.
+///
+/// The other conditions are unsuitable: `Ready` stays true during a rollout, and `kubectl wait` cannot wait
+/// for `Reconciling` to disappear.
 fn rolled_out_condition(
     readiness: &Readiness,
     stalled: Option<&ReasonAndMessage>,
@@ -346,22 +360,24 @@ fn rolled_out_condition(
     let paused = paused.then(|| {
         ReasonAndMessage::new(
             condition_types::PAUSED,
-            "changes of the spec are not applied while spec.paused is true",
+            "changes to the spec are not applied while spec.paused is true",
         )
     });
     let not_ready = (!readiness.ready).then_some(&readiness.detail);
-    let obstacle = paused.as_ref().or(stalled).or(readiness.reconciling.as_ref()).or(not_ready);
+    let blocker = paused.as_ref().or(stalled).or(readiness.reconciling.as_ref()).or(not_ready);
     let complete =
-        || ReasonAndMessage::new(condition_types::COMPLETE, "all nodes serve with the current spec");
+        || ReasonAndMessage::new(condition_types::COMPLETE, "all nodes are serving with the current spec");
     RoomCondition {
         type_: condition_types::ROLLED_OUT,
-        status: obstacle.is_none().into(),
-        detail: obstacle.cloned().unwrap_or_else(complete),
+        status: blocker.is_none().into(),
+        detail: blocker.cloned().unwrap_or_else(complete),
     }
 }
 
-/// Returns `status.bootstrap` and `status.cluster` of a stateful room. Both keep their previous values unless
-/// the plan has chosen a bootstrap member or adopted a cluster ID.
+/// Returns `status.bootstrap` and `status.cluster` of a stateful room.
+///
+/// Both keep their previous values, unless this reconcile has chosen a member to bootstrap the Raft cluster
+/// or has learned the cluster's ID.
 fn bootstrap_status(
     result: ReconcileResult<'_>,
     observed: &Observed,
@@ -387,14 +403,15 @@ fn scaling_limited(spec_replicas: Option<i32>, stateful: &Stateful) -> Option<Ro
     let voters = i32::from(stateful.voters());
     let spec_replicas = spec_replicas.filter(|&spec_replicas| spec_replicas < voters)?;
     let why = if voters == 1 {
-        "a stateful room has at least one node; to stop it, set spec.hibernated to true".to_owned()
+        "a stateful room needs at least one node; to stop it, set spec.hibernated to true".to_owned()
     } else {
         format!(
-            "mode.stateful.tolerate.nodeFailures {} requires {voters} nodes, so that a majority is left",
+            "spec.mode.stateful.tolerate.nodeFailures is {}, which requires {voters} nodes to keep a quorum",
             stateful.tolerate
         )
     };
-    let running = if voters == 1 { "1 node runs".to_owned() } else { format!("{voters} nodes run") };
+    let running =
+        if voters == 1 { "1 node is running".to_owned() } else { format!("{voters} nodes are running") };
     Some(RoomCondition {
         type_: condition_types::SCALING_LIMITED,
         status: ConditionStatus::True,
@@ -405,16 +422,19 @@ fn scaling_limited(spec_replicas: Option<i32>, stateful: &Stateful) -> Option<Ro
     })
 }
 
-/// Returns the `AutoscalerConflict` condition if a HorizontalPodAutoscaler targets the room's workload
-/// directly, or targets the ChatRoom while `spec.autoscaling` is also set.
+/// Returns the `AutoscalerConflict` condition if a HorizontalPodAutoscaler (HPA) competes with the operator.
+///
+/// An HPA conflicts if it targets the room's workload directly, or if it targets the ChatRoom while
+/// `spec.autoscaling` is set. `autoscalers` contains the name and target kind of each HPA.
 fn autoscaler_conflict(
     room: &str,
     has_builtin_autoscaler: bool,
     autoscalers: &[(String, String)],
 ) -> Option<RoomCondition> {
-    let of_room = |kind: &str| kind == ChatRoom::kind(&());
-    let (autoscaler, kind) = autoscalers.iter().find(|(_, kind)| has_builtin_autoscaler || !of_room(kind))?;
-    let detail = if of_room(kind) {
+    let is_chat_room = |kind: &str| kind == ChatRoom::kind(&());
+    let (autoscaler, kind) =
+        autoscalers.iter().find(|(_, kind)| has_builtin_autoscaler || !is_chat_room(kind))?;
+    let detail = if is_chat_room(kind) {
         ReasonAndMessage::new(
             condition_types::TWO_AUTOSCALERS,
             format!(
@@ -426,9 +446,10 @@ fn autoscaler_conflict(
         ReasonAndMessage::new(
             condition_types::TARGETS_WORKLOAD,
             format!(
-                "the HorizontalPodAutoscaler {autoscaler} scales {kind} {room}, whose replicas the operator sets: aim it at \
-                 the ChatRoom (scaleTargetRef: {{apiVersion: chatroom.dev/v1alpha1, kind: ChatRoom, name: {room}}}); for \
-                 KEDA, in the ScaledObject"
+                "the HorizontalPodAutoscaler {autoscaler} scales {kind} {room}, whose replicas are managed \
+                 by the operator: target the ChatRoom instead (scaleTargetRef: {{apiVersion: \
+                 chatroom.dev/v1alpha1, kind: ChatRoom, name: {room}}}). With KEDA, change the target in the \
+                 ScaledObject"
             ),
         )
     };
@@ -440,8 +461,10 @@ fn version(nodes: &NodeOverview) -> Option<String> {
     (!versions.is_empty()).then(|| versions.into_iter().collect::<Vec<_>>().join(", "))
 }
 
-/// Returns the feature level of the room's log. The level never decreases, so this is the maximum of the
-/// previous status and the nodes' reports.
+/// Returns the feature level (format version) of the room's log.
+///
+/// The level never decreases, so this is the highest level in the previous status or in any chat node's
+/// report.
 fn feature_level(observed: &Observed, old: Option<&ChatRoomStatus>) -> Option<u16> {
     let levels = observed.nodes.values().filter_map(|view| nodes::reported_status(Some(view)));
     let levels = levels.map(|status| status.feature_level).filter(|level| *level > 0);

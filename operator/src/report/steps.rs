@@ -16,8 +16,8 @@ pub(super) struct StepDescription {
     pub(super) note: String,
 }
 
-/// Returns the condition and event text for `step`. `desired_nodes` appears only in the condition message of
-/// a scale-down.
+/// Returns the condition and event text for a plan step. `desired_nodes` is used only in the message of a
+/// scale-down.
 pub(super) fn describe(step: &Step, desired_nodes: i32) -> StepDescription {
     match step {
         Step::Bootstrap { pod, member, .. } => StepDescription {
@@ -37,7 +37,7 @@ pub(super) fn describe(step: &Step, desired_nodes: i32) -> StepDescription {
         Step::UnsafeRecovery { pod, request, loss, .. } => StepDescription {
             reason: condition_types::UNSAFE_RECOVERY,
             message: format!(
-                "unsafe recovery: node {pod} restarts and continues the room alone, with the data that it has"
+                "unsafe recovery: node {pod} is restarting as the room's only member, with the data on its volume"
             ),
             event_reason: "RescuingRoom",
             event_action: "Rescue",
@@ -68,13 +68,13 @@ pub(super) fn describe(step: &Step, desired_nodes: i32) -> StepDescription {
         Step::MarkAdditional { target } => StepDescription {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!(
-                "pod {} is marked as additional: it is removed when the other nodes are back",
+                "pod {} is marked as additional: it will be removed once the other nodes are back",
                 target.name
             ),
             event_reason: "MarkedAdditionalNode",
             event_action: "MarkAdditional",
             note: format!(
-                "marked pod {} as additional: it is removed when the other nodes are back",
+                "marked pod {} as additional: it will be removed once the other nodes are back",
                 target.name
             ),
         },
@@ -132,12 +132,12 @@ pub(super) fn describe(step: &Step, desired_nodes: i32) -> StepDescription {
         Step::WithdrawExpansion { target, size } => StepDescription {
             reason: condition_types::GROWING,
             message: format!(
-                "the request of PersistentVolumeClaim {} is being lowered to {size}",
+                "the storage request of PersistentVolumeClaim {} is being lowered to {size}",
                 target.name
             ),
             event_reason: "WithdrewGrowth",
             event_action: "GrowClaim",
-            note: format!("lowered the request of PersistentVolumeClaim {} to {size}", target.name),
+            note: format!("lowered the storage request of PersistentVolumeClaim {} to {size}", target.name),
         },
         Step::SetClaimOwners { claims, keep } => {
             let names: Vec<_> = claims.iter().map(|owned| owned.claim.name.as_str()).collect();
@@ -177,7 +177,7 @@ fn describe_stateful_set_replacement(name: &str, because: &RecreateReason) -> St
             format!(
                 "StatefulSet {name} is being recreated, so that pod {pod} gets the new template; the other pods keep running"
             ),
-            format!("with only the new pod template, as pod {pod} does not run with the previous one"),
+            format!("with only the new pod template, because pod {pod} cannot run with the previous one"),
         ),
     };
     let note = format!("deleted StatefulSet {name} but not its pods, to recreate it {why}");

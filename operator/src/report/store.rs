@@ -20,8 +20,8 @@ use crate::{
     reason::ReasonAndMessage,
 };
 
-/// Prefix of a node's exit message if it cannot use a listener's configuration, for example a
-/// certificate that does not match its key.
+/// Prefix of the exit message of a chat node whose listener configuration is invalid, for example because a
+/// certificate does not match its key.
 const LISTENER_ERROR_PREFIX: &str = "chat-node: listeners.";
 
 /// Returns the `StoreReachable` condition, or `None` for a stateful room.
@@ -54,11 +54,11 @@ pub(super) fn reachable_condition(mode: &Mode, observed: &Observed, now: Timesta
         condition(
             ConditionStatus::True,
             condition_types::STORE_ANSWERS,
-            format!("the nodes reach the store{caveat}"),
+            format!("the nodes can reach the store{caveat}"),
         )
     } else {
         let message = format!(
-            "no node has reported yet whether it reaches the store{}",
+            "no node has reported yet whether it can reach the store{}",
             managed_store_problem(managed, observed, now)
         );
         condition(ConditionStatus::Unknown, condition_types::NO_NODE_KNOWS, message)
@@ -69,28 +69,30 @@ fn node_status<'a>(observed: &'a Observed, pod: &Pod) -> Option<&'a NodeStatus> 
     nodes::reported_status(observed.nodes.get(pod.metadata.uid.as_deref()?))
 }
 
-/// Returns whether the node has opened its log. Until then, most fields of its status are empty.
+/// Returns whether the chat node has opened the room's replicated log. Until then, most fields of its status
+/// are empty.
 pub(super) fn has_opened_log(status: &NodeStatus) -> bool {
     !status.member.is_empty()
 }
 
-/// Returns the node's own explanation of why it cannot reach the store, or `None` if it reports no such
-/// problem.
+/// Returns the reason that a chat node reports for being unable to reach its store, if any.
 fn unreachable_reason(status: &NodeStatus) -> Option<String> {
     let waits = !has_opened_log(status) && !has_no_reason(status);
     let is_refused = status.state == NodeState::ReadOnly && status.reason != contract::status::OUT_OF_MEMORY;
     (waits || is_refused).then(|| status.reason.clone())
 }
 
-/// Returns whether the node's status contains no cause yet. A node that is about to connect to its store
-/// reports only a prefix such as "waiting for the store:".
+/// Returns whether the chat node has not reported a cause in `status.reason` yet.
+///
+/// Before its first connection attempt, a node reports only a prefix such as "waiting for the store:".
 fn has_no_reason(status: &NodeStatus) -> bool {
     status.reason.is_empty() || status.reason.trim_end().ends_with(':')
 }
 
-/// Returns the exit message of a node that exited because of a bad store configuration (or any other
-/// configuration error outside the listeners). Returns `None` once the restarted node reports a more recent
-/// result.
+/// Returns the exit message of a chat node that exited because its configuration is invalid, typically that
+/// of the store.
+///
+/// Returns `None` for listener errors, and once the restarted node reports a more recent result.
 pub(super) fn configuration_error(observed: &Observed, pod: &Pod) -> Option<String> {
     if pods::is_ready(pod) || pods::exit_code(pod) != Some(process::BAD_CONFIGURATION.into()) {
         return None;
@@ -102,8 +104,9 @@ pub(super) fn configuration_error(observed: &Observed, pod: &Pod) -> Option<Stri
     (!text.contains(LISTENER_ERROR_PREFIX)).then_some(text)
 }
 
-/// Returns a message suffix that explains why the operator-managed store is not running. The suffix is empty
-/// if the store is external or has no known problem.
+/// Returns a message suffix that explains why the operator-managed store is not running.
+///
+/// The suffix is empty if the store is external or has no known problem.
 fn managed_store_problem(managed: bool, observed: &Observed, now: Timestamp) -> String {
     if !managed {
         return String::new();
@@ -115,7 +118,7 @@ fn managed_store_problem(managed: bool, observed: &Observed, now: Timestamp) -> 
             (!pods::is_ready(pod)).then(|| match pods::is_starting(pod) {
                 true => format!("pod {name} of the store is not ready yet"),
                 false => {
-                    format!("pod {name} of the store is not ready: Kubernetes node {host} is not answering")
+                    format!("pod {name} of the store is not ready: Kubernetes node {host} is not responding")
                 }
             })
         })
@@ -152,13 +155,14 @@ fn acknowledges_messages(status: &NodeStatus) -> bool {
     matches!(membership, None | Some(Membership::Member | Membership::Leaving))
 }
 
-/// Returns a warning that explains when the store can lose acknowledged messages and how to prevent that, or
-/// `None` if there is nothing to warn about.
+/// Returns a warning if the store can lose acknowledged messages, including advice on how to prevent that.
+///
+/// `managed` is whether the operator runs the store.
 pub(super) fn durability_caveat(managed: bool, observed: &Observed) -> Option<String> {
     let status = least_durable_node(observed)?;
     let lost = match Durability::from(status.durability) {
         Durability::Memory => {
-            "acknowledged messages are lost when the store stops, as it keeps nothing on disk"
+            "acknowledged messages are lost when the store stops, because it keeps nothing on disk"
         }
         Durability::BestEffort => {
             "messages acknowledged in the last second or so are lost when the store's host fails"
@@ -167,7 +171,9 @@ pub(super) fn durability_caveat(managed: bool, observed: &Observed) -> Option<St
         Durability::LocalFsync | Durability::QuorumFsync => return status.durability_caveat.clone(),
     };
     if managed {
-        return Some(format!("{lost}: the store's settings were changed; delete its pod to restore them"));
+        return Some(format!(
+            "{lost}: the store's settings were changed; delete its pod to reset the settings"
+        ));
     }
     // Older nodes report no remedy, but they support only one kind of store.
     let generic = || format!("{lost}: to keep them, set appendonly yes and appendfsync always in the store");

@@ -67,7 +67,7 @@ fn ready_requires_node_probe_and_endpoint() {
         (
             "Unknown",
             "NodeSilent",
-            "node lounge-0 on Kubernetes node (none) is not answering: http://10.0.0.1:9090/v1/status cannot be read: connection refused; its pod is ready, so it may still serve clients"
+            "node lounge-0 on Kubernetes node (none) is not responding: http://10.0.0.1:9090/v1/status cannot be read: connection refused; its pod is ready, so it may still serve clients"
         )
     );
     assert!(model.status().guarantees.as_ref().unwrap().redundancy_lost_since.is_some());
@@ -128,30 +128,33 @@ fn read_only_node_is_reported_with_its_reason() {
     status.reason = "the disk is full".into();
     set_views(&mut model, &NodeView::Reported(status));
     model.reconcile();
-    assert_eq!(ready(&model), ("False", "ReadOnly", "node lounge-0 accepts no messages: the disk is full"));
+    assert_eq!(
+        ready(&model),
+        ("False", "ReadOnly", "node lounge-0 is not accepting messages: the disk is full")
+    );
     assert_eq!(model.status().summary, "ReadOnly");
 }
 
 #[test]
 fn transition_time_changes_only_with_the_condition_status() {
     let mut model = started();
-    let turned = |model: &Model| {
+    let transition_time = |model: &Model| {
         find(&model.status().conditions, condition_types::READY).unwrap().last_transition_time.clone()
     };
-    let (before, view) = (turned(&model), model.observed.nodes.values().next().unwrap().clone());
+    let (before, view) = (transition_time(&model), model.observed.nodes.values().next().unwrap().clone());
     model.edit(|spec| spec.replicas = Some(0));
     model.reconcile();
-    assert_eq!(turned(&model), before);
+    assert_eq!(transition_time(&model), before);
     set_views(&mut model, &NodeView::Unreachable("gone".into()));
     model.reconcile();
-    let lost = turned(&model);
+    let lost = transition_time(&model);
     assert!(lost.0 > before.0);
     set_views(&mut model, &NodeView::Unreachable("gone for long".into()));
     model.reconcile();
-    assert_eq!(turned(&model), lost);
+    assert_eq!(transition_time(&model), lost);
     set_views(&mut model, &view);
     model.reconcile();
-    assert!(turned(&model).0 > lost.0);
+    assert!(transition_time(&model).0 > lost.0);
 }
 
 #[test]
@@ -187,10 +190,10 @@ fn counters_are_updated_by_tenths_and_at_most_every_half_minute() {
     assert_eq!((reported.unwrap().connections, again), (50, None));
     let busy = with(1_000);
     assert_eq!(status_to_write(Some(&busy), with(1_099), later(99)), (None, None));
-    let mut turned = with(1_050);
-    turned.summary = "Draining".into();
+    let mut changed = with(1_050);
+    changed.summary = "Draining".into();
     assert_eq!(
-        status_to_write(Some(&busy), turned, later(1)).0.unwrap().connections,
+        status_to_write(Some(&busy), changed, later(1)).0.unwrap().connections,
         1_050,
         "any other change updates the counters too"
     );
@@ -319,8 +322,8 @@ fn lost_pod_differs_from_terminating_pod() {
     let observed = crate::observe::Observed { pods: vec![gone.into()], ..Default::default() };
     let reported = |now| nodes::summarize("a", &small_room().spec.mode, &observed, now).problem.unwrap();
     assert_eq!(reported(NOW).detail.message, "pod a-0 is being stopped");
-    let turns = status::next_status_change(&Default::default(), &observed, None, NOW).unwrap();
-    let lost = reported(turns);
+    let lost_at = status::next_status_change(&Default::default(), &observed, None, NOW).unwrap();
+    let lost = reported(lost_at);
     assert_eq!(lost.detail.reason, condition_types::NODE_LOST);
     assert!(lost.detail.message.contains("kubectl taint node node7"), "{}", lost.detail.message);
 }

@@ -1,5 +1,5 @@
-//! Builds the status of a room whose state the operator cannot verify. Conditions that vouch for the room's
-//! health are set to `Unknown`. Performs no I/O.
+//! Builds the status of a room whose state the operator cannot verify. Conditions that report the room as
+//! healthy are set to `Unknown`. Performs no I/O.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -12,8 +12,8 @@ use crate::{
     reason::ReasonAndMessage,
 };
 
-/// Condition types that vouch for the room's state, and must not stay `True` when that state cannot be
-/// verified.
+/// Condition types that report the room as healthy. They must not stay `True` while the operator cannot
+/// verify the room's state.
 const HEALTH_CONDITION_TYPES: [&str; 5] = [
     condition_types::READY,
     condition_types::ROLLED_OUT,
@@ -23,20 +23,22 @@ const HEALTH_CONDITION_TYPES: [&str; 5] = [
 ];
 
 pub fn unreadable(room: &ChatRoom, error: &Error, now: Timestamp) -> ChatRoomStatus {
-    let message = format!("the operator cannot read the state of the room, and tries again: {error}");
+    let message = format!("the operator cannot read the state of the room, and will retry: {error}");
     unknown_status(room, &ReasonAndMessage::new(condition_types::RECONCILE_FAILED, message), now)
 }
 
 pub fn deleting(room: &ChatRoom, now: Timestamp) -> ChatRoomStatus {
     let message = format!(
-        "the ChatRoom is being deleted, and waits for its finalizers: {}",
+        "the ChatRoom is being deleted, and is waiting for its finalizers: {}",
         room.finalizers().join(", ")
     );
     unknown_status(room, &ReasonAndMessage::new(condition_types::DELETING, message), now)
 }
 
-/// Returns the status for a ChatRoom that this operator cannot deserialize. Unrelated fields of `old` are
-/// preserved, because they are the only record of the room's cluster ID, restore result and data loss.
+/// Returns the status for a ChatRoom that this operator cannot deserialize.
+///
+/// Unrelated fields of `old` are preserved, because they are the only record of the room's cluster ID,
+/// restore result and data loss.
 pub fn malformed(old: ChatRoomStatus, invalid: &InvalidObject, now: Timestamp) -> ChatRoomStatus {
     let message = format!(
         "this operator cannot read the ChatRoom: {}; upgrade the operator or correct the field",

@@ -17,11 +17,11 @@ use crate::{
     validate::Room,
 };
 
-/// Returns `status.volumeSize`, the smallest size that the spec may request, or `None` if the room has no
-/// PVCs.
+/// Returns `status.volumeSize`, the smallest volume size that the spec may request. Returns `None` if the
+/// room has no PVCs.
 ///
-/// Each PVC counts with the smaller of its request and its capacity: a mistaken request can be reverted until
-/// it is fulfilled, and a volume may be larger than requested. The largest PVC determines the result.
+/// This is the size of the largest PVC. A PVC's size is the smaller of its request and its capacity, because
+/// an unfulfilled request can be reverted and a volume may be larger than requested.
 pub(super) fn min_allowed_size(observed: &Observed) -> Option<String> {
     let milli = |size: &&Quantity| quantity::parse_milli(&size.0);
     let fulfilled =
@@ -44,7 +44,7 @@ pub(super) fn expansion_rejected(room: &Room, outcome: &Outcome) -> Option<Reaso
     ))
 }
 
-/// Returns a `Reconciling` reason if a volume is still being expanded to the size in the spec.
+/// Returns a reason for the `Reconciling` condition while a volume is being expanded to the size in the spec.
 pub(super) fn expansion_progress(room: &Room, observed: &Observed) -> Option<ReasonAndMessage> {
     let size = &room.volume()?.size;
     let mut used = observed.claims.iter().filter(|claim| storage::is_used(claim, &room.name, observed));
@@ -52,8 +52,9 @@ pub(super) fn expansion_progress(room: &Room, observed: &Observed) -> Option<Rea
     let name = claim.name_any();
     let pod = name.trim_start_matches(&names::claim(""));
     let message = format!(
-        "PersistentVolumeClaim {name} is being expanded from {} to {}. If this takes long, {} says why: some storage \
-         drivers need a restart of the pod ({}), and a size that is too large can be set back to status.volumeSize",
+        "PersistentVolumeClaim {name} is being expanded from {} to {}. If this takes long, see {} for the \
+         reason. Some storage drivers require a pod restart ({}). If the size is too large, it can be set \
+         back to status.volumeSize",
         storage::capacity(claim)?.0,
         size.0,
         kubectl_command(&room.namespace, &format!("describe pvc {name}")),
@@ -62,23 +63,25 @@ pub(super) fn expansion_progress(room: &Room, observed: &Observed) -> Option<Rea
     Some(ReasonAndMessage::new(condition_types::GROWING, message))
 }
 
-/// Returns the status message for a PVC that is not bound yet. Kubernetes does not allow resizing an unbound
-/// PVC, so the message suggests deleting it if its request differs from `size`.
+/// Returns the status message for a PVC that is not bound yet.
+///
+/// An unbound PVC cannot be resized, so the message suggests deleting the PVC if its request differs from
+/// `size`.
 pub(super) fn pending_claim_message(claim: &PersistentVolumeClaim, size: &str, namespace: &str) -> String {
     let name = claim.name_any();
     let describe = kubectl_command(namespace, &format!("describe pvc {name}"));
     match storage::requested_size(claim).filter(|request| !quantity::are_equal(&request.0, size)) {
         Some(Quantity(request)) => format!(
-            "PersistentVolumeClaim {name} has no volume yet: see {describe}. It requests {request}; for a new claim of \
-             {size}, run {}",
+            "PersistentVolumeClaim {name} has no volume yet: see {describe}. It requests {request}; to \
+             replace it with a PVC of {size}, run {}",
             kubectl_command(namespace, &format!("delete pvc {name}"))
         ),
         None => format!("PersistentVolumeClaim {name} has no volume yet: see {describe}"),
     }
 }
 
-/// Returns the `VolumeDeleted` condition if a pod uses a deleted PVC, whose data is lost as soon as the pod
-/// stops.
+/// Returns the `VolumeDeleted` condition if a pod uses a PVC that is being deleted. The PVC's data will be
+/// lost when the pod stops.
 pub(super) fn deleted_condition(observed: &Observed) -> Option<RoomCondition> {
     let claims: Vec<_> = observed
         .pods
@@ -90,7 +93,7 @@ pub(super) fn deleted_condition(observed: &Observed) -> Option<RoomCondition> {
     let volumes: Vec<_> =
         claims.iter().filter_map(|claim| claim.spec.as_ref()?.volume_name.as_deref()).collect();
     let message = format!(
-        "PersistentVolumeClaim {} was deleted: its data is lost as soon as the pod stops. To keep it, run `kubectl patch \
+        "PersistentVolumeClaim {} was deleted: its data will be lost as soon as the pod stops. To keep it, run `kubectl patch \
          pv {} --patch '{{\"spec\":{{\"persistentVolumeReclaimPolicy\":\"Retain\"}}}}'` now, and follow \"A claim was \
          deleted\" in docs/operations.md",
         claim_names.join(", "),

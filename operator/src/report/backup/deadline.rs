@@ -16,12 +16,13 @@ use crate::{
 
 /// Time that Kubernetes is given to create a backup Job after its scheduled time.
 const JOB_START_ALLOWANCE: SignedDuration = SignedDuration::from_mins(1);
-/// How long before a scheduled run a backup may be dated and still count for that run. The clock of the
-/// backup pod may be behind.
+/// Maximum time by which a backup may precede a scheduled run and still count for that run. This allows for a
+/// slow clock in the backup pod.
 const EARLY_BACKUP_TOLERANCE: SignedDuration = SignedDuration::from_secs(30);
 
-/// Returns the time by which a backup newer than `last` must exist. While a backup Job is running, the Job's
-/// timeout is added unless the deadline was already missed.
+/// Returns the time at which the backup after `last` becomes overdue.
+///
+/// A running backup Job extends the deadline by the Job's timeout, unless the deadline was already missed.
 pub(super) fn deadline(
     chat_room: &ChatRoom,
     cron: &Cron,
@@ -55,7 +56,7 @@ fn is_from_the_future(backup: &LastBackup, now: Timestamp) -> bool {
     backup.taken_at.0 > now + MAX_CLOCK_SKEW
 }
 
-/// Returns the reason why the backup deadline has passed even though no Job has failed.
+/// Explains why a backup is overdue even though no Job has failed.
 pub(super) fn overdue_reason(
     chat_room: &ChatRoom,
     last: Option<&LastBackup>,
@@ -70,18 +71,20 @@ pub(super) fn overdue_reason(
     }
     if backups.objects.cron_job.as_ref().is_some_and(|cron_job| cron_job.spec.suspend == Some(true)) {
         let why = if chat_room.spec.paused {
-            format!("CronJob {cron_job} is suspended, and stays so while spec.paused is true")
+            format!("CronJob {cron_job} is suspended, and will stay suspended while spec.paused is true")
         } else {
-            "none is taken while the room has no nodes; it follows when they run again".to_owned()
+            "backups are suspended while the room has no nodes, and will resume once nodes are running"
+                .to_owned()
         };
         return overdue(condition_types::BACKUP_SUSPENDED, &why);
     }
     let why = match backups.runs.last() {
         _ if backups.is_incomplete => {
-            "the operator has not read the Jobs yet; if that persists, upgrade its roles".to_owned()
+            "the operator has not read the Jobs yet; if this persists, upgrade the operator's RBAC roles"
+                .to_owned()
         }
         _ if last.is_some_and(|last| is_from_the_future(last, now)) => {
-            "the last one is dated in the future: correct the clocks of the Kubernetes nodes".to_owned()
+            "the last backup is dated in the future: correct the clocks of the Kubernetes nodes".to_owned()
         }
         Some(run) if !jobs::has_ended(&run.job) => format!("Job {} has not finished", run.job.name_any()),
         Some(run) if run.report().is_none() => {
@@ -98,8 +101,8 @@ pub(super) fn overdue_reason(
 /// Returns a message suffix that warns if a daylight saving time change will skip a scheduled backup.
 pub(super) fn daylight_saving_caveat(spec: &Backup, cron: &Cron, now: Timestamp) -> Option<String> {
     Some(format!(
-        "; Kubernetes skips the run of {}, when summer time begins in {}: choose another hour in spec.backup.schedule, \
-         or the time zone Etc/UTC",
+        "; Kubernetes will skip the run of {}, when daylight saving time starts in {}: choose another hour \
+         in spec.backup.schedule, or use the time zone Etc/UTC",
         cron.first_run_skipped_by_dst(now)?.strftime("%F at %R"),
         spec.time_zone
     ))

@@ -16,8 +16,8 @@ use crate::{
     },
 };
 
-/// Returns a room that is backed up every night at 03:00 UTC. The model's clock starts on 2027-01-15 at
-/// 08:00.
+/// Returns a simulated room that is backed up every night at 03:00 UTC. The simulated clock starts on
+/// 2027-01-15 at 08:00.
 fn scheduled() -> Model {
     let mut model = Model::new(stateless_room(1, &json!({"managed": {}})));
     let backup = json!({"to": {"volume": {"claimName": "backups"}}});
@@ -59,9 +59,9 @@ fn advance_to(model: &mut Model, time: &str) {
 }
 
 #[track_caller]
-fn assert_backed_up(model: &Model, start: &str, words: &str) {
+fn assert_backed_up(model: &Model, prefix: &str, substring: &str) {
     let text = condition(model.status(), BACKED_UP);
-    assert!(text.starts_with(start) && text.contains(words), "{text}");
+    assert!(text.starts_with(prefix) && text.contains(substring), "{text}");
 }
 
 #[test]
@@ -231,7 +231,7 @@ fn operator_that_has_not_read_the_jobs_does_not_know() {
 fn run_that_summer_time_skips_is_announced() {
     let mut model = backed_up();
     set_backup_field(&mut model, "timeZone", json!("Europe/Helsinki"));
-    assert_backed_up(&model, "True", "skips the run of 2027-03-28 at 03:00");
+    assert_backed_up(&model, "True", "will skip the run of 2027-03-28 at 03:00");
     set_backup_field(&mut model, "timeZone", json!("Europe/Berlin"));
-    assert!(!condition(model.status(), BACKED_UP).contains("skips"));
+    assert!(!condition(model.status(), BACKED_UP).contains("will skip"));
 }

@@ -52,7 +52,10 @@ fn report_durability_with_caveat(model: &mut Model, durability: Durability, cave
 #[test]
 fn serving_room_reports_its_store_and_guarantees() {
     let model = started(valkey());
-    assert_eq!(condition(&model, "StoreReachable"), ("True", "StoreAnswers", "the nodes reach the store"));
+    assert_eq!(
+        condition(&model, "StoreReachable"),
+        ("True", "StoreAnswers", "the nodes can reach the store")
+    );
     let status = model.status();
     assert_eq!(
         status.message,
@@ -88,7 +91,7 @@ fn store_on_a_dead_kubernetes_node_is_reported_with_the_remedy() {
     model.observed.store_pods = vec![Arc::new(pod.clone())];
     model.reconcile();
     let message = condition(&model, "StoreReachable").2;
-    assert!(message.contains("Kubernetes node node7 is not answering"), "{message}");
+    assert!(message.contains("Kubernetes node node7 is not responding"), "{message}");
 
     pod.metadata.deletion_timestamp = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(model.now));
     model.observed.store_pods = vec![Arc::new(pod)];
@@ -231,14 +234,15 @@ fn managed_store_pod_problem_is_reported() {
     );
 }
 
-/// Simulates that the first node exited with `code` and the message `text`, and is in `CrashLoopBackOff`.
-fn crash_first_node(model: &mut Model, code: i32, text: &str) {
+/// Simulates a crash of the first chat node, which leaves its pod in `CrashLoopBackOff` with the given exit
+/// code and message.
+fn crash_first_node(model: &mut Model, code: i32, message: &str) {
     let pod = Arc::make_mut(&mut model.observed.pods[0]);
     pod.status = Some(
         serde_json::from_value(json!({"phase": "Running", "containerStatuses": [{
             "name": "chat-node", "ready": false, "restartCount": 3, "image": "x", "imageID": "",
             "state": {"waiting": {"reason": "CrashLoopBackOff"}},
-            "lastState": {"terminated": {"exitCode": code, "reason": "Error", "message": text}},
+            "lastState": {"terminated": {"exitCode": code, "reason": "Error", "message": message}},
         }]}))
         .unwrap(),
     );

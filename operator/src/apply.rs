@@ -1,7 +1,8 @@
 //! Fourth stage of a reconcile: applies the plan in a fixed order. It writes the room's objects, then the
 //! default replicas, and then executes the plan's step.
 //!
-//! A failed write blocks only the objects that would be unsafe without the failed object (see `obstacle.rs`).
+//! A failed write blocks only the objects that would be unsafe without the failed object (see
+//! `failed_write.rs`).
 //!
 //! Only NetworkPolicies and backup objects are deleted when the spec no longer requires them. Whether a room
 //! has any other kind of object depends only on immutable fields of its spec.
@@ -53,21 +54,22 @@ pub use obstacle::{Cause, Obstacle, Purpose};
 pub struct Outcome {
     /// Kind and name of each object that was written, in the order of the writes.
     pub written: Vec<String>,
-    /// Whether the chat nodes' StatefulSet or Deployment was written. If so, its observed status describes
-    /// the previous version.
+    /// Whether the chat nodes' StatefulSet or Deployment was written, which makes its observed status stale.
     pub workload_written: bool,
     /// Whether the chat nodes' ConfigMap was written. If so, the observed chat nodes still have the previous
     /// configuration.
     pub config_written: bool,
     /// Whether the managed store's StatefulSet was written.
     pub store_written: bool,
-    /// The plan's step, or `None` if there was no step or it was not executed.
+    /// The action that was executed, such as restarting a pod. `None` if no action was planned, or if it
+    /// failed or was skipped.
     pub step_taken: Option<Step>,
-    /// Whether the step was a request that the chat node had already accepted earlier.
+    /// Whether the request that was sent to a chat node repeated a request that the node had already
+    /// accepted.
     pub is_duplicate_request: bool,
-    /// Objects that could not be written, each with the cause.
+    /// Writes that failed or were skipped, each with its cause.
     pub obstacles: Vec<Obstacle>,
-    /// A PersistentVolumeClaim whose expansion the API server rejected.
+    /// The API server's rejection of a request to expand a PersistentVolumeClaim, if any.
     pub volume_expansion_rejected: Option<Rejection>,
     /// Whether clients are being moved between chat nodes to balance the load.
     pub is_rebalancing: bool,
@@ -75,17 +77,19 @@ pub struct Outcome {
     pub rejected_request: Option<Rejection>,
 }
 
-/// A write that the API server rejected, or a request that a chat node rejected, with the error message.
+/// A request that the API server or a chat node rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
+    /// Kind and name of the affected object or chat node.
     pub object: String,
+    /// The error message.
     pub message: String,
 }
 
-/// Applies a plan that was computed from `observed`.
+/// Applies a plan to the cluster. `observed` is the state from which the plan was computed.
 ///
-/// Returns what was done, and an error if the reconcile must be retried: the first transient error, or an
-/// internal error.
+/// Returns the outcome, together with an error if the reconcile must be retried. That error is the first
+/// transient API error, or an internal error.
 pub async fn apply(
     client: &Client,
     caches: &Caches,
@@ -104,11 +108,11 @@ pub async fn apply(
         delete_network_policies,
         default_replicas,
         step,
-        claim_annotations: protect_claims,
+        claim_annotations,
         copy_data_record,
-        config_refreshes: refreshes,
+        config_refreshes,
         relocations,
-        hibernation_notices: notices,
+        hibernation_notices,
     } = plan;
     let mut writer = Writer {
         client,
@@ -127,7 +131,7 @@ pub async fn apply(
         objects,
         backup,
         delete_network_policies,
-        notices,
+        hibernation_notices,
     };
     let can_replace_pods = writer.write_objects(room, observed, changes).await;
     if let Some(replicas) = default_replicas {
@@ -137,14 +141,14 @@ pub async fn apply(
         writer.execute_step(step).await;
     }
     // These patches come after the step, whose precondition may be the resource version of a PVC.
-    for ClaimAnnotations { claim, missing } in &protect_claims {
+    for ClaimAnnotations { claim, missing } in &claim_annotations {
         writer.annotate_claim(claim, serde_json::json!(missing)).await;
     }
     if let Some((config_map, record)) = &copy_data_record {
         let metadata = serde_json::json!({"annotations": {names::DATA_RECORD_ANNOTATION: record}});
         writer.patch_metadata::<ConfigMap>("ConfigMap", config_map, metadata).await;
     }
-    for refresh in &refreshes {
+    for refresh in &config_refreshes {
         let metadata =
             serde_json::json!({"annotations": {names::REFRESHED_ANNOTATION: refresh.at.to_string()}});
         writer.patch_metadata::<Pod>("Pod", &refresh.pod, metadata).await;
@@ -153,8 +157,9 @@ pub async fn apply(
     (writer.outcome, writer.error)
 }
 
-/// Returns whether a step can run without creating a pod. Only these steps are safe while the chat nodes'
-/// StatefulSet or Deployment cannot be updated to match the spec.
+/// Returns whether a step can run without creating a pod.
+///
+/// Only such steps are safe while the StatefulSet or Deployment is outdated.
 fn needs_no_new_pod(step: &Step) -> bool {
     matches!(
         step,
@@ -167,10 +172,11 @@ fn needs_no_new_pod(step: &Step) -> bool {
     )
 }
 
-/// Writes `spec.replicas` through the `/scale` subresource, as an external autoscaler would.
+/// Sets a room's `spec.replicas` through the `/scale` subresource, as an external autoscaler would.
 ///
-/// Returns `false` without writing if the CRD is older than the operator, or if another client modified the
-/// room first. That modification may have changed the replicas, and triggers another reconcile.
+/// Returns `false` if nothing was written, which happens in two cases:
+/// - The installed CRD is older than the operator.
+/// - Another client modified the room first, possibly its replicas. That triggers another reconcile.
 pub async fn write_scale(
     client: &Client,
     metrics: &Metrics,
@@ -211,7 +217,7 @@ struct ObjectChanges {
     objects: Objects,
     backup: BackupPlan,
     delete_network_policies: Vec<Target>,
-    notices: Vec<HibernationNotice>,
+    hibernation_notices: Vec<HibernationNotice>,
 }
 
 /// Performs the API writes of one reconcile and collects their results.
@@ -221,7 +227,7 @@ struct Writer<'a> {
     metrics: &'a Metrics,
     chat_room: &'a ChatRoom,
     namespace: &'a str,
-    /// Objects that have a name the room needs but do not belong to the room. See
+    /// Existing objects that this room does not own, but whose names it needs. See
     /// [`Observed::foreign_objects`].
     foreign_objects: &'a [String],
     outcome: Outcome,
@@ -233,10 +239,10 @@ impl Writer<'_> {
         Api::namespaced(self.client.clone(), self.namespace)
     }
 
-    /// Writes the room's objects in dependency order.
+    /// Writes the room's Kubernetes objects in dependency order.
     ///
-    /// Returns whether pods may be replaced, which requires that the chat nodes' StatefulSet or Deployment is up
-    /// to date and that none of its dependencies is blocked.
+    /// Returns whether it is safe to replace pods. That is the case if the StatefulSet or Deployment is up to
+    /// date and the objects that its pods need are in place.
     async fn write_objects(&mut self, room: &Room, observed: &Observed, changes: ObjectChanges) -> bool {
         let Objects {
             service_account,
@@ -251,7 +257,7 @@ impl Writer<'_> {
             store_network_policy,
             store_stateful_set,
         } = changes.objects;
-        let found = &observed.objects;
+        let existing = &observed.objects;
 
         let missing_certificates = self.write_certificates(room, changes.certificates).await;
         if missing_certificates != MissingCertificates::default()
@@ -261,14 +267,15 @@ impl Writer<'_> {
             Arc::make_mut(config_map).annotations_mut().remove(names::CERTIFICATES_HASH_ANNOTATION);
         }
         let account =
-            self.write(Purpose::Chat, service_account, found.service_account.as_deref(), None).await;
-        let config = self.write(Purpose::Chat, config_map, found.config_map.as_deref(), None).await;
+            self.write(Purpose::Chat, service_account, existing.service_account.as_deref(), None).await;
+        let config = self.write(Purpose::Chat, config_map, existing.config_map.as_deref(), None).await;
         for target in &changes.delete_network_policies {
             self.delete::<NetworkPolicy>("NetworkPolicy", target, DeleteParams::default()).await;
         }
-        let policy = self.write(Purpose::Chat, network_policy, found.network_policy.as_deref(), None).await;
+        let policy =
+            self.write(Purpose::Chat, network_policy, existing.network_policy.as_deref(), None).await;
         let store_policy = self
-            .write(Purpose::Chat, store_network_policy, found.store_network_policy.as_deref(), None)
+            .write(Purpose::Chat, store_network_policy, existing.store_network_policy.as_deref(), None)
             .await;
 
         if let Some(store) = room.managed_store()
@@ -291,32 +298,33 @@ impl Writer<'_> {
             unadopted_secret = Some(format!("Secret {}", store.secret));
         }
         let store_service =
-            self.write(Purpose::Chat, store_service, found.store_service.as_deref(), None).await;
+            self.write(Purpose::Chat, store_service, existing.store_service.as_deref(), None).await;
         // The first pod must not start without its NetworkPolicy. Once pods run, blocking updates protects nothing.
         let store_blocker = account
             .missing()
             .or(store_policy.missing().filter(|_| observed.store_pods.is_empty()))
             .or(unadopted_secret.as_deref());
         let store = self
-            .write(Purpose::Chat, store_stateful_set, found.store_stateful_set.as_deref(), store_blocker)
+            .write(Purpose::Chat, store_stateful_set, existing.store_stateful_set.as_deref(), store_blocker)
             .await;
 
-        let peers = self.write(Purpose::Chat, peer_service, found.peer_service.as_deref(), None).await;
-        self.write(Purpose::Chat, client_service, found.client_service.as_deref(), None).await;
-        self.write(Purpose::Maintenance, disruption_budget, found.disruption_budget.as_deref(), None).await;
-        // A foreign Service with the name of the store's Service would receive the store's password.
+        let peers = self.write(Purpose::Chat, peer_service, existing.peer_service.as_deref(), None).await;
+        self.write(Purpose::Chat, client_service, existing.client_service.as_deref(), None).await;
+        self.write(Purpose::Maintenance, disruption_budget, existing.disruption_budget.as_deref(), None)
+            .await;
+        // A Service that has the store's name but belongs to someone else would receive the store's password.
         let log_blocker = account.missing().or(config.missing_or_outdated()).or(store_service.missing());
         let nodes_blocker = log_blocker
             .or(missing_certificates.node_secret.as_deref())
             .or(peers.missing())
             .or(policy.missing().filter(|_| observed.pods.is_empty()));
         if nodes_blocker.is_none() {
-            self.announce_hibernation(&changes.notices).await;
+            self.announce_hibernation(&changes.hibernation_notices).await;
         }
         let stateful_set =
-            self.write(Purpose::Chat, stateful_set, found.stateful_set.as_deref(), nodes_blocker).await;
+            self.write(Purpose::Chat, stateful_set, existing.stateful_set.as_deref(), nodes_blocker).await;
         let deployment =
-            self.write(Purpose::Chat, deployment, found.deployment.as_deref(), nodes_blocker).await;
+            self.write(Purpose::Chat, deployment, existing.deployment.as_deref(), nodes_blocker).await;
         self.outcome.config_written = config == WriteResult::Changed;
         self.outcome.store_written = store == WriteResult::Changed;
         self.outcome.workload_written =
@@ -327,40 +335,40 @@ impl Writer<'_> {
         nodes_blocker.or(stateful_set.missing_or_outdated()).or(deployment.missing_or_outdated()).is_none()
     }
 
-    /// Writes `change`, if there is one, with server-side apply. `found` is the object's observed version.
+    /// Creates or updates an object with server-side apply. Does nothing if `desired` is `None`.
     ///
-    /// Records an obstacle instead of writing if a foreign object has the name, or if `blocked_by` names a
-    /// dependency that could not be written.
+    /// The write is skipped and recorded as failed in two cases:
+    /// - An object that the room does not own already has the same name.
+    /// - `blocked_by` is set. It names a dependency that could not be written.
     async fn write<K>(
         &mut self,
-        part: Purpose,
-        change: Option<Arc<K>>,
-        found: Option<&K>,
+        purpose: Purpose,
+        desired: Option<Arc<K>>,
+        existing: Option<&K>,
         blocked_by: Option<&str>,
     ) -> WriteResult
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + std::fmt::Debug + serde::Serialize + serde::de::DeserializeOwned,
     {
-        let Some(object) = change else { return WriteResult::Unchanged };
+        let Some(object) = desired else { return WriteResult::Unchanged };
         let kind = K::kind(&());
         let name = object.meta().name.clone().unwrap_or_default();
-        let (key, foreign) = (format!("{kind} {name}"), format!("{kind} {}/{name}", self.namespace));
-        let unwritten = if found.is_some() {
+        let key = format!("{kind} {name}");
+        let namespaced_key = format!("{kind} {}/{name}", self.namespace);
+        let unwritten = if existing.is_some() {
             WriteResult::Outdated(key.clone())
         } else {
             WriteResult::Missing(key.clone())
         };
-        if self.foreign_objects.contains(&foreign) {
-            self.outcome.obstacles.push(Obstacle { object: foreign, part, cause: Cause::NameTaken });
+        if self.foreign_objects.contains(&namespaced_key) {
+            let cause = Cause::NameTaken;
+            self.outcome.obstacles.push(Obstacle { object: namespaced_key, part: purpose, cause });
             return unwritten;
         }
-        if let Some(other) = blocked_by {
-            self.outcome.obstacles.push(Obstacle {
-                object: key,
-                part,
-                cause: Cause::BlockedBy(other.to_owned()),
-            });
+        if let Some(dependency) = blocked_by {
+            let cause = Cause::BlockedBy(dependency.to_owned());
+            self.outcome.obstacles.push(Obstacle { object: key, part: purpose, cause });
             return unwritten;
         }
         self.metrics.count_write(&kind);
@@ -370,22 +378,22 @@ impl Writer<'_> {
             Ok(stored) => {
                 let mutation = difference::mutation_hash(object.as_ref(), &stored);
                 self.caches.record_mutation(self.chat_room, &object_key(object.as_ref()), mutation);
-                if found.is_some_and(|found| found.resource_version() == stored.resource_version()) {
+                if existing.is_some_and(|existing| existing.resource_version() == stored.resource_version()) {
                     return WriteResult::Unchanged;
                 }
                 self.outcome.written.push(key);
                 WriteResult::Changed
             }
             Err(error) => {
-                self.record_failure(part, &kind, &name, error);
+                self.record_failure(purpose, &kind, &name, error);
                 unwritten
             }
         }
     }
 
-    /// Records a failed write as an obstacle. Unless the API server rejected the object, also stores the
-    /// error so that the reconcile is retried.
-    fn record_failure(&mut self, part: Purpose, kind: &str, name: &str, error: kube::Error) {
+    /// Records a failed write in the outcome. If the error may be transient, also stores it so that the
+    /// reconcile is retried.
+    fn record_failure(&mut self, purpose: Purpose, kind: &str, name: &str, error: kube::Error) {
         let cause = match (rejection_message(&error), &error) {
             (Some(message), _) => Cause::Rejected(message),
             (None, kube::Error::Api(status)) => Cause::Failed(status.message.clone()),
@@ -394,7 +402,7 @@ impl Writer<'_> {
         if let Cause::Failed(_) = cause {
             self.error.get_or_insert(Error::write(kind, name, error));
         }
-        self.outcome.obstacles.push(Obstacle { object: format!("{kind} {name}"), part, cause });
+        self.outcome.obstacles.push(Obstacle { object: format!("{kind} {name}"), part: purpose, cause });
     }
 
     /// Returns whether a write to an existing object succeeded, and records the failure otherwise.
@@ -410,8 +418,8 @@ impl Writer<'_> {
         false
     }
 
-    /// Sets the default replicas on a room without `spec.replicas`, because `/scale` cannot be read without
-    /// that field.
+    /// Sets `spec.replicas` to its default value. The `/scale` subresource cannot be read while that field is
+    /// unset.
     async fn set_default_replicas(&mut self, chat_room: &ChatRoom, replicas: i32) {
         let name = chat_room.name_any();
         match write_scale(self.client, self.metrics, chat_room, replicas).await {
@@ -477,9 +485,15 @@ impl Writer<'_> {
         join_all(relocations.iter().map(async |Relocation { pod, uid, request, is_due: _ }| {
             match self.caches.node_monitor.request(uid, NodeRequest::MoveClients(request)).await {
                 Ok(_) => {
-                    tracing::info!(pod, ?request, "a node with too many clients sends some to the others");
+                    tracing::info!(
+                        pod,
+                        ?request,
+                        "asked an overloaded chat node to move clients to other nodes"
+                    );
                 }
-                Err(error) => tracing::info!(pod, error, "cannot ask a node to send clients to the others"),
+                Err(error) => {
+                    tracing::info!(pod, error, "failed to ask a chat node to move clients to other nodes")
+                }
             }
         }))
         .await;
@@ -516,13 +530,13 @@ impl Writer<'_> {
         self.check_write_result(kind, target, result)
     }
 
-    /// Writes the deletion costs of pods. Returns whether any pod was changed.
+    /// Sets the `pod-deletion-cost` annotation on pods. Returns whether any pod was changed.
     async fn set_deletion_costs(&mut self, deletion_costs: &[DeletionCost]) -> bool {
         let mut changed = false;
-        for DeletionCost { pod, cost, computed_at: at } in deletion_costs {
+        for DeletionCost { pod, cost, computed_at } in deletion_costs {
             let annotations = serde_json::json!({"annotations": {
                 names::DELETION_COST_ANNOTATION: cost.to_string(),
-                names::DELETION_COST_TIME_ANNOTATION: at.to_string(),
+                names::DELETION_COST_TIME_ANNOTATION: computed_at.to_string(),
             }});
             changed |= self.patch_metadata::<Pod>("Pod", pod, annotations).await;
         }
@@ -578,7 +592,11 @@ impl Writer<'_> {
     async fn withdraw_expansion(&mut self, target: &Target, size: &str) -> bool {
         let is_withdrawn = self.expand_volume(target, size).await;
         if let Some(Rejection { object, message }) = self.outcome.volume_expansion_rejected.take() {
-            tracing::warn!(object, message, "the request for a larger volume cannot be withdrawn");
+            tracing::warn!(
+                object,
+                message,
+                "failed to cancel the volume expansion; the PVC keeps the larger request"
+            );
             self.annotate_claim(target, serde_json::json!({names::REQUESTED_SIZE_ANNOTATION: null})).await;
         }
         is_withdrawn
@@ -609,7 +627,8 @@ impl Writer<'_> {
 /// Generates a password of 256 random bits, encoded as hexadecimal digits.
 fn generate_password() -> Result<String, Error> {
     let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| Error::Bug(format!("the operating system provides no random numbers: {error}")))?;
+    getrandom::fill(&mut bytes).map_err(|error| {
+        Error::Bug(format!("cannot get random numbers from the operating system: {error}"))
+    })?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }

@@ -30,13 +30,15 @@ use crate::{
 };
 
 const EVALUATION_INTERVAL: Duration = Duration::from_secs(1);
-/// Minimum interval between dry-run decisions for a room with an objective (`spec.autoscaling.objective`).
+/// Minimum interval between two dry-run recommendations for a room that sets `spec.autoscaling.objective`.
 ///
-/// A dry run never adds the recommended node, so near a capacity threshold the recommendation would change
-/// with every client.
+/// A dry run never adds the recommended node. Near a capacity threshold, the recommendation would otherwise
+/// change whenever a client connects or disconnects.
 const MIN_DRY_RUN_INTERVAL: Duration = Duration::from_secs(60);
-/// Time after a scale-up during which a room with split history is not scaled down. This keeps a fluctuating
-/// load from moving history back and forth between chat nodes.
+/// Minimum time between a scale-up and the next scale-down of a room that partitions its message history
+/// across chat nodes (`splitHistory`).
+///
+/// It prevents a fluctuating load from moving history back and forth.
 const SPLIT_HISTORY_SCALE_DOWN_COOLDOWN: Duration = Duration::from_mins(30);
 
 /// Autoscaler state of every autoscaled room, keyed by `namespace/name`.
@@ -134,7 +136,7 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
             Ok(true) => {}
             // The cache is stale, or another client has modified the room.
             Ok(false) => return,
-            Err(error) => return tracing::warn!(room = key, %error, "cannot scale the room"),
+            Err(error) => return tracing::warn!(room = key, %error, "failed to scale the room"),
         }
     }
     let verb = if dry_run { "would scale" } else { "scaled" };
@@ -150,16 +152,23 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
     events::publish(&context.client, room, vec![event]).await;
 }
 
-/// Returns whether the room has split history and was scaled up too recently to be scaled down.
+/// Returns whether the room was scaled up too recently to be scaled down. The cooldown applies only to rooms
+/// with `splitHistory`.
 ///
-/// If `last` is `None`, uses the decision that a previous operator process recorded in the status.
-fn is_in_scale_down_cooldown(room: &ChatRoom, last: Option<&ScalingDecision>, now: Timestamp) -> bool {
-    let last = last.or_else(|| room.status.as_ref()?.autoscaling.as_ref());
-    matches!(&room.spec.mode, Mode::Stateful(stateful) if stateful.split_history)
-        && last.is_some_and(|last| {
-            last.to > last.from
-                && now.duration_since(last.at.0).unsigned_abs() < SPLIT_HISTORY_SCALE_DOWN_COOLDOWN
-        })
+/// If `last_decision` is `None`, the decision in the room's status is used, which survives an operator
+/// restart.
+fn is_in_scale_down_cooldown(
+    room: &ChatRoom,
+    last_decision: Option<&ScalingDecision>,
+    now: Timestamp,
+) -> bool {
+    let last_decision = last_decision.or_else(|| room.status.as_ref()?.autoscaling.as_ref());
+    let splits_history = matches!(&room.spec.mode, Mode::Stateful(stateful) if stateful.split_history);
+    let is_recent_scale_up = |decision: &ScalingDecision| {
+        decision.to > decision.from
+            && now.duration_since(decision.at.0).unsigned_abs() < SPLIT_HISTORY_SCALE_DOWN_COOLDOWN
+    };
+    splits_history && last_decision.is_some_and(is_recent_scale_up)
 }
 
 /// Extracts the autoscaler's load metrics from a chat node's status report.
@@ -174,7 +183,8 @@ pub fn node_load(status: &NodeStatus) -> Load {
     }
 }
 
-/// Returns the number of chat nodes that the room can lose without losing its log.
+/// Returns the number of chat node failures that the room is configured to tolerate, or 0 for a stateless
+/// room.
 fn tolerated_node_failures(spec: &ChatRoomSpec) -> u32 {
     match &spec.mode {
         Mode::Stateful(stateful) => stateful.tolerate.node_failures.into(),
@@ -238,8 +248,8 @@ pub fn policy(spec: &ChatRoomSpec) -> Option<Policy> {
     })
 }
 
-/// Raises the policy's minimum replicas to the minimum that is scheduled for `now`, capped at the policy's
-/// maximum.
+/// Raises the policy's minimum replica count to the value that the room's schedule sets for `now`. The result
+/// never exceeds the policy's maximum.
 pub fn with_scheduled_minimum(mut policy: Policy, spec: &ChatRoomSpec, now: Timestamp) -> Policy {
     let schedule = spec.autoscaling.as_ref().map_or(&[][..], |autoscaling| &autoscaling.schedule);
     // An invalid schedule is ignored here, because validation reports it.
@@ -254,12 +264,12 @@ pub fn with_scheduled_minimum(mut policy: Policy, spec: &ChatRoomSpec, now: Time
 /// the clients.
 pub(crate) fn is_stable(room: &ChatRoom) -> bool {
     let Some(status) = &room.status else { return false };
-    let if_true = |type_| {
+    let true_condition = |type_| {
         condition_types::find(&status.conditions, type_).filter(|condition| condition.status == "True")
     };
-    if_true(condition_types::READY).is_some()
-        && if_true(condition_types::RECONCILING).is_none_or(|work| {
-            [condition_types::NODE_LOST, crate::pods::UNSCHEDULABLE].contains(&&*work.reason)
+    true_condition(condition_types::READY).is_some()
+        && true_condition(condition_types::RECONCILING).is_none_or(|reconciling| {
+            [condition_types::NODE_LOST, crate::pods::UNSCHEDULABLE].contains(&&*reconciling.reason)
         })
 }
 
@@ -275,8 +285,8 @@ mod tests {
     }
 
     #[test]
-    fn a_room_with_split_history_does_not_shrink_soon_after_it_has_grown() {
-        for (is_split, to, minutes, stays) in
+    fn split_history_delays_scale_down_after_scale_up() {
+        for (is_split, to, minutes, is_in_cooldown) in
             [(true, 7, 29, true), (true, 7, 30, false), (true, 4, 1, false), (false, 7, 1, false)]
         {
             let room =
@@ -285,13 +295,13 @@ mod tests {
                 ScalingDecision { at: Time(Timestamp::UNIX_EPOCH), from: 5, to, reason: String::new() };
             assert_eq!(
                 is_in_scale_down_cooldown(&room, Some(&last), last.at.0 + Duration::from_mins(minutes)),
-                stays
+                is_in_cooldown
             );
         }
     }
 
     #[test]
-    fn policy_has_the_defaults_that_the_schema_promises() {
+    fn policy_uses_the_schema_defaults() {
         let stateless = json!({"stateless": {"store": {"managed": {}}}});
         let room = autoscaled(&stateless, &json!({"maxReplicas": 8, "connectionsPerNode": 500}));
         let expected = Policy {
@@ -340,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn cpu_is_a_quantity() {
+    fn cpu_target_is_parsed_as_a_quantity() {
         let stateless = json!({"stateless": {"store": {"managed": {}}}});
         let policy = |cpu: &serde_json::Value| {
             policy(&autoscaled(&stateless, &json!({"maxReplicas": 8, "cpuPerNode": cpu})).spec)
@@ -367,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn stateful_room_keeps_the_nodes_that_it_needs() {
+    fn stateful_room_never_scales_below_its_voter_count() {
         let stateful = json!({"stateful": {"tolerate": {"nodeFailures": 1}}});
         let room = autoscaled(&stateful, &json!({"maxReplicas": 2, "connectionsPerNode": 500}));
         let policy = policy(&room.spec).unwrap();

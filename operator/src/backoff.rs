@@ -15,8 +15,7 @@ pub struct Backoff {
     pub max: Duration,
 }
 
-/// Backoff for API server requests that must succeed before the operator can continue, such as those at
-/// startup.
+/// Backoff for retrying essential API server requests, such as those at startup.
 pub const API_SERVER: Backoff = Backoff { initial: Duration::from_secs(1), max: Duration::from_secs(10) };
 
 impl Backoff {
@@ -28,8 +27,7 @@ impl Backoff {
     }
 }
 
-/// Adds up to 10 % of random jitter to a delay, so that rooms that were reconciled together spread out over
-/// time.
+/// Adds up to 10 % of random jitter to a delay, so that rooms are not all reconciled at the same time.
 pub fn with_jitter(delay: Duration) -> Duration {
     delay.mul_f64(1.0 + random_fraction() / 10.0)
 }

@@ -34,20 +34,20 @@ pub struct RunOptions {
     /// Chat node image for rooms that do not set `spec.node.image`.
     #[arg(long, env = "DEFAULT_NODE_IMAGE", value_name = "IMAGE")]
     pub default_node_image: Option<String>,
-    /// Image of the store that the operator runs for rooms with `store.managed`. It must have `redis-server`
-    /// in its PATH, as the Valkey and Redis images do.
+    /// Container image of the data store that the operator runs for rooms with `store.managed`. It must have
+    /// `redis-server` in its PATH, as the Valkey and Redis images do.
     #[arg(long, env = "STORE_IMAGE", value_name = "IMAGE", default_value = names::STORE_IMAGE, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub store_image: String,
     /// Image that runs ChatExperiments. It must contain `chatctl`, as the operator's own image does. If
     /// unset, experiments are not run.
     #[arg(long, env = "EXPERIMENT_IMAGE", value_name = "IMAGE")]
     pub experiment_image: Option<String>,
-    /// Name of the role that allows experiment pods to create rooms: a ClusterRole, or a Role in each watched
-    /// namespace.
+    /// Name of the RBAC role that allows experiment pods to create rooms. It can be a ClusterRole, or a Role
+    /// in each watched namespace.
     #[arg(long, env = "EXPERIMENT_ROLE", value_name = "NAME", default_value = names::EXPERIMENT_ROLE)]
     pub experiment_role: String,
-    /// Pause between the rollouts of two rooms after an operator upgrade, such as 5m. Rooms are updated one
-    /// at a time. Changes to a room's own spec are not delayed.
+    /// Time to wait between rooms when an operator upgrade rolls them out one at a time, such as 5m. Changes
+    /// to a room's own spec are not delayed.
     #[arg(long, env = "ROLLOUT_PAUSE", value_name = "DURATION", default_value = "0s")]
     pub rollout_pause: Span,
     /// Maximum feature level (log format version) for rooms that do not set `spec.node.featureLevel`. Set it
@@ -68,9 +68,9 @@ pub struct RunOptions {
     /// pods there.
     #[arg(long, env = "POD_NAMESPACE", default_value = "chatroom-system")]
     pub namespace: String,
-    /// Name of this operator installation, unique in its namespace. The replicas of an installation elect one
-    /// leader. A second installation that watches the same rooms does not manage them, and reports that it is
-    /// not ready.
+    /// Name of this operator installation, unique in its namespace. Replicas with the same name elect one
+    /// leader. If another installation already manages the same rooms, this operator stays idle and reports
+    /// that it is not ready.
     #[arg(long, env = "INSTALLATION", default_value = names::OPERATOR)]
     pub installation: String,
     /// Name of this replica in the leader election.
@@ -111,7 +111,7 @@ fn parse_namespace(text: &str) -> Result<String, String> {
     let name = text.trim();
     let is_label = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if name.is_empty() || name.len() > 63 || !name.bytes().all(is_label) {
-        return Err("a namespace has a name of lower-case letters, digits and `-`".into());
+        return Err("a namespace name must have 1 to 63 characters, and contain only lowercase letters, digits and `-`".into());
     }
     Ok(name.to_owned())
 }
@@ -130,7 +130,7 @@ fn start(options: RunOptions) -> anyhow::Result<()> {
     // The caller logs each failed request with its context, so kube's own message is turned off.
     let filter = EnvFilter::try_new(format!("kube_client::client::builder=off,{}", options.log))
         .with_context(|| {
-            format!("--log {:?} is not a valid filter: use info, or operator=debug,kube=warn", options.log)
+            format!("--log {:?} is not a valid filter: use a level such as `info`, or a filter such as `operator=debug,kube=warn`", options.log)
         })?;
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)

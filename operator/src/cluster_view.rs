@@ -14,7 +14,7 @@ use crate::{names, nodes::NodeView, observe::Observed, validate::Stateful};
 
 mod history;
 
-/// Shard number of the directory shard, which stores the client sessions and the list of chat nodes.
+/// Number of the shard that stores room-wide state, such as client sessions and the list of chat nodes.
 pub const DIRECTORY_SHARD: u16 = 0;
 
 /// A pod of the room, with the last known state of the chat node that runs in it.
@@ -47,13 +47,13 @@ impl<'a> ClusterNode<'a> {
         self.status().map(|status| status.member.as_str()).filter(|member| !member.is_empty())
     }
 
-    /// Returns whether the pod is not terminating.
+    /// Returns `true` unless the pod is terminating.
     pub fn is_active(&self) -> bool {
         self.pod.metadata.deletion_timestamp.is_none()
     }
 
-    /// Returns whether the chat node reports that its volume is empty. Returns `false` until the node has
-    /// opened its log, because it cannot know before that.
+    /// Returns whether the chat node reports that its volume is empty. Returns `false` while the node is
+    /// still opening its log.
     pub fn has_empty_volume(&self) -> bool {
         let has_empty_volume =
             |cluster: &Cluster| cluster.membership == Membership::Waiting && cluster.id.is_empty();
@@ -76,8 +76,8 @@ fn nodes<'a>(room: &str, observed: &'a Observed) -> Vec<ClusterNode<'a>> {
 #[derive(Clone, Debug)]
 pub struct ClusterView<'a> {
     pub nodes: Vec<ClusterNode<'a>>,
-    /// Report from the leader of the directory shard, which has the authoritative member list. `None` while
-    /// no leader is confirmed by a majority.
+    /// Cluster status reported by the leader of shard 0, whose member list is authoritative. `None` if a
+    /// majority of the voters has not confirmed a leader.
     pub directory_report: Option<&'a Cluster>,
     /// Raft group of each shard as reported by its leader, keyed by shard number. Shards without a
     /// majority-confirmed leader are omitted.
@@ -86,14 +86,17 @@ pub struct ClusterView<'a> {
     pub room: String,
 }
 
-/// Combines the reports of all chat nodes that participate in the Raft cluster with ID `cluster`. Removed
-/// nodes and nodes whose volume belongs to another cluster are ignored.
-pub fn cluster_view<'a>(room: &str, cluster: Option<&str>, observed: &'a Observed) -> ClusterView<'a> {
+/// Builds a view of a room's Raft cluster from the status reports of its chat nodes.
+///
+/// Reports are ignored if the node was removed, or if its cluster ID differs from `cluster_id`.
+pub fn cluster_view<'a>(room: &str, cluster_id: Option<&str>, observed: &'a Observed) -> ClusterView<'a> {
     let nodes = nodes(room, observed);
-    let reports: Vec<(&str, &Cluster)> =
-        nodes.iter().filter_map(|node| Some((node.member_id()?, reported_cluster(node, cluster)?))).collect();
+    let reports: Vec<(&str, &Cluster)> = nodes
+        .iter()
+        .filter_map(|node| Some((node.member_id()?, reported_cluster(node, cluster_id)?)))
+        .collect();
     let mut groups = BTreeMap::new();
-    let mut directory = None;
+    let mut directory_report = None;
     for &(id, reported) in &reports {
         for group in reported.groups.iter().filter(|group| group.leader == id) {
             if !is_leader_confirmed(group, &reports) {
@@ -101,21 +104,22 @@ pub fn cluster_view<'a>(room: &str, cluster: Option<&str>, observed: &'a Observe
             }
             groups.insert(group.shard, group);
             if group.shard == DIRECTORY_SHARD {
-                directory = Some(reported);
+                directory_report = Some(reported);
             }
         }
     }
-    ClusterView { nodes, directory_report: directory, groups, room: room.to_owned() }
+    ClusterView { nodes, directory_report, groups, room: room.to_owned() }
 }
 
-/// Returns a chat node's cluster report if the node participates in the Raft cluster with the given ID.
-fn reported_cluster<'a>(node: &ClusterNode<'a>, id: Option<&str>) -> Option<&'a Cluster> {
+/// Returns the cluster status that a chat node reports, or `None` if the node is not part of the Raft cluster
+/// `cluster_id`.
+fn reported_cluster<'a>(node: &ClusterNode<'a>, cluster_id: Option<&str>) -> Option<&'a Cluster> {
     let reported = node.cluster()?;
-    let takes_part = match reported.membership {
+    let participates = match reported.membership {
         Membership::Joining | Membership::Member | Membership::Leaving => true,
         Membership::Waiting | Membership::Removed => false,
     };
-    (takes_part && Some(reported.id.as_str()) == id).then_some(reported)
+    (participates && Some(reported.id.as_str()) == cluster_id).then_some(reported)
 }
 
 fn is_leader_confirmed(group: &Group, reports: &[(&str, &Cluster)]) -> bool {
@@ -142,36 +146,39 @@ impl<'a> ClusterView<'a> {
         names::ordinal(&self.room, &member.name)
     }
 
-    /// Returns the ordinals of all chat nodes that participate in the Raft cluster, and of all members that
-    /// those nodes list.
-    pub fn referenced_ordinals(&self, cluster: Option<&str>) -> BTreeSet<i32> {
+    /// Returns the StatefulSet ordinals that the Raft cluster still uses.
+    ///
+    /// These are the ordinals of all participating chat nodes, and of every member in their member lists.
+    pub fn referenced_ordinals(&self, cluster_id: Option<&str>) -> BTreeSet<i32> {
         let reported =
-            self.nodes.iter().filter_map(|node| Some((node.ordinal, reported_cluster(node, cluster)?)));
+            self.nodes.iter().filter_map(|node| Some((node.ordinal, reported_cluster(node, cluster_id)?)));
         reported
             .flat_map(|(ordinal, reported)| {
-                let named = reported.members.iter().filter_map(|member| self.ordinal_of(member));
-                named.chain([ordinal]).collect::<Vec<_>>()
+                let listed = reported.members.iter().filter_map(|member| self.ordinal_of(member));
+                listed.chain([ordinal]).collect::<Vec<_>>()
             })
             .collect()
     }
 
-    /// Returns whether the member with this ordinal has left the Raft cluster.
+    /// Returns whether the member with this StatefulSet ordinal has left the Raft cluster.
     ///
-    /// That requires that the directory shard has a confirmed leader, that no participating node lists the
-    /// member, and that every voter and learner is a known member.
-    pub fn is_removed(&self, ordinal: i32, cluster: Option<&str>) -> bool {
-        let reported = || self.nodes.iter().filter_map(|node| reported_cluster(node, cluster));
+    /// All of the following must hold:
+    /// - Shard 0, which stores the member list, has a confirmed leader.
+    /// - No participating node lists the member.
+    /// - Every voter and learner is a known member.
+    pub fn is_removed(&self, ordinal: i32, cluster_id: Option<&str>) -> bool {
+        let reported = || self.nodes.iter().filter_map(|node| reported_cluster(node, cluster_id));
         let mut voters_and_learners = reported()
             .flat_map(|reported| &reported.groups)
             .flat_map(|group| group.voters.iter().chain(&group.learners));
         self.directory_report.is_some()
-            && !self.referenced_ordinals(cluster).contains(&ordinal)
+            && !self.referenced_ordinals(cluster_id).contains(&ordinal)
             && voters_and_learners.all(|replica| self.member(replica).is_some())
     }
 
     /// Returns whether any node in the Raft cluster still lists `id` as a member, voter or learner.
-    pub fn is_referenced(&self, id: &str, cluster: Option<&str>) -> bool {
-        self.nodes.iter().filter_map(|node| reported_cluster(node, cluster)).any(|reported| {
+    pub fn is_referenced(&self, id: &str, cluster_id: Option<&str>) -> bool {
+        self.nodes.iter().filter_map(|node| reported_cluster(node, cluster_id)).any(|reported| {
             reported.members.iter().any(|member| member.id == id)
                 || reported
                     .groups
@@ -189,26 +196,29 @@ impl<'a> ClusterView<'a> {
         (DIRECTORY_SHARD..=stateful.shards).find(|shard| !self.groups.contains_key(shard))
     }
 
-    /// Describes why a shard is not fully replicated, or returns `None` if all shards are.
+    /// Returns a message that explains why a shard is not fully replicated, or `None` if all shards are.
     ///
-    /// `ignored` is the ID of a member that is about to be removed, whose health is not checked.
-    pub fn redundancy_gap(&self, stateful: &Stateful, ignored: Option<&str>) -> Option<String> {
+    /// The health of `ignored_member` is not checked, because that member is about to be removed.
+    pub fn redundancy_gap(&self, stateful: &Stateful, ignored_member: Option<&str>) -> Option<String> {
         if let Some(shard) = self.first_without_leader(stateful) {
             return Some(format!(
-                "{} has no leader that a majority of its voters confirms",
+                "{} has no leader confirmed by a majority of its voters",
                 shard_name(shard)
             ));
         }
-        let is_checked = |id: &str| Some(id) != ignored;
+        let is_checked = |id: &str| Some(id) != ignored_member;
         let dead = self.members().iter().find(|member| is_checked(&member.id) && !self.is_alive(member));
         if let Some(member) = dead {
-            return Some(format!("the directory's leader receives no heartbeats from node {}", member.name));
+            return Some(format!(
+                "the leader of the directory shard receives no heartbeats from node {}",
+                member.name
+            ));
         }
         // The leader takes a few seconds to notice that a pod is gone.
         let has_no_pod =
             |member: &&Member| self.ordinal_of(member).is_some_and(|ordinal| self.node(ordinal).is_none());
         if let Some(member) = self.members().iter().filter(|member| is_checked(&member.id)).find(has_no_pod) {
-            return Some(format!("node {} has no pod at the moment", member.name));
+            return Some(format!("node {} currently has no pod", member.name));
         }
         self.groups.values().find_map(|group| {
             let name = shard_name(group.shard);
@@ -226,15 +236,17 @@ impl<'a> ClusterView<'a> {
 
     /// Returns the number of voters that each shard should currently have.
     ///
-    /// If the spec raises the number of tolerated failures, the cluster adopts the new value only after the
-    /// first chat node has restarted with the new configuration.
+    /// A higher failure tolerance in the spec takes effect only after the first chat node has restarted with
+    /// it.
     fn expected_voters(&self, stateful: &Stateful) -> usize {
         let agreed = self.directory_report.and_then(|directory| directory.tolerate);
         2 * usize::from(agreed.unwrap_or(stateful.tolerate).min(stateful.tolerate)) + 1
     }
 
-    /// Returns how many arbitrary hosts can fail at once while every shard keeps a quorum of up-to-date
-    /// voters and a copy of its history. Returns `None` if a shard already has no such quorum.
+    /// Returns the number of simultaneous host failures that the room can currently survive.
+    ///
+    /// To survive, every shard must keep a quorum of up-to-date voters and a copy of its message history.
+    /// Returns `None` if a shard has already lost that quorum.
     pub fn tolerated_failures(&self, stateful: &Stateful) -> Option<i32> {
         if !self.all_shards_have_leader(stateful) {
             return None;
@@ -243,20 +255,20 @@ impl<'a> ClusterView<'a> {
     }
 
     fn group_tolerated_failures(&self, group: &'a Group) -> Option<i32> {
-        let mut on_host: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut voters_per_host: BTreeMap<&str, usize> = BTreeMap::new();
         for id in group.voters.iter().filter(|id| self.is_caught_up(group, id)) {
             // All voters whose host is unknown are assumed to share one host, which is the worst
             // case.
             let host = self.member(id).map_or("", |member| member.host.as_str());
-            *on_host.entry(host).or_default() += 1;
+            *voters_per_host.entry(host).or_default() += 1;
         }
-        let mut hosts: Vec<_> = on_host.into_values().collect();
+        let mut hosts: Vec<_> = voters_per_host.into_values().collect();
         hosts.sort_unstable();
-        let mut left: usize = hosts.iter().sum();
+        let mut remaining_voters: usize = hosts.iter().sum();
         let mut survived = None;
-        while 2 * left > group.voters.len() {
+        while 2 * remaining_voters > group.voters.len() {
             survived = Some(survived.map_or(0, |count: i32| count + 1));
-            left -= hosts.pop().unwrap_or(left);
+            remaining_voters -= hosts.pop().unwrap_or(remaining_voters);
         }
         Some(survived?.min(self.hosts_with_history(group).saturating_sub(1).try_into().unwrap_or(i32::MAX)))
     }
@@ -280,8 +292,8 @@ impl<'a> ClusterView<'a> {
             && self.member(id).is_some_and(|member| self.is_alive(member))
     }
 
-    /// Returns whether a member is alive: it either leads the directory shard or its heartbeats reach that
-    /// leader.
+    /// Returns whether a member is alive. The leader of shard 0 determines this from heartbeats, and always
+    /// counts as alive itself.
     pub fn is_alive(&self, member: &Member) -> bool {
         member.alive || self.leader(DIRECTORY_SHARD) == Some(member.id.as_str())
     }
@@ -304,7 +316,7 @@ impl<'a> ClusterView<'a> {
 }
 
 fn shard_name(shard: u16) -> String {
-    if shard == DIRECTORY_SHARD { "the directory".into() } else { format!("shard {shard}") }
+    if shard == DIRECTORY_SHARD { "the directory shard".into() } else { format!("shard {shard}") }
 }
 
 #[cfg(test)]

@@ -41,7 +41,8 @@ const RETRY_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), ma
 /// Requeue delay while waiting for a chat node's first status report. The report itself triggers a reconcile,
 /// so this delay is only a fallback for a lost trigger.
 const REQUEUE_FIRST_STATUS: Duration = Duration::from_secs(5);
-/// Requeue delay while a name that the room needs is taken by an object that does not belong to the room.
+/// Requeue delay while an object that the room needs has a name conflict with an object that the room does
+/// not own.
 const REQUEUE_FOREIGN_OBJECTS: Duration = Duration::from_secs(15);
 /// Requeue delay while a pod waits for a Kubernetes node. Kubernetes nodes are not watched, so a
 /// change of their taints triggers no reconcile.
@@ -57,10 +58,11 @@ const REQUEUE_NEW_CLAIMS: Duration = Duration::from_secs(15);
 const REQUEUE_JOBS: Duration = Duration::from_secs(5);
 /// Delay before retrying a request that a chat node rejected.
 const REQUEUE_REJECTED_REQUEST: Duration = Duration::from_secs(5);
-/// Requeue delay while clients are being rebalanced between chat nodes. Clients that a load balancer routes
-/// back to the same node must be moved again.
+/// Requeue delay while clients are being rebalanced between chat nodes. It is short because a load balancer
+/// may route a moved client back to the same node.
 const REQUEUE_REBALANCING: Duration = Duration::from_secs(1);
-/// Requeue delay after an internal error. The bug persists, but the state that triggered it may change.
+/// Requeue delay after an internal error. A retry can succeed if the state that triggered the bug has
+/// changed.
 const REQUEUE_BUG: Duration = Duration::from_secs(600);
 /// Number of consecutive failed reconciles after which a room's status is set to unknown. With the retry
 /// backoff, this takes about ten seconds.
@@ -75,14 +77,14 @@ pub struct Context {
     pub failures: FailureCounts,
     pub skipped_rooms: SkippedRooms,
     pub autoscalers: Autoscalers,
-    /// The rooms that this process manages, across all watch scopes for which it is the leader.
+    /// All rooms that this operator process currently manages.
     pub managed_rooms: Arc<ManagedRooms>,
     /// Queue that rolls out the managed rooms one at a time after an operator upgrade.
     pub upgrades: Arc<UpgradeQueue>,
 }
 
-/// Rooms that are skipped because another operator manages them. The set ensures that each room is reported
-/// only once.
+/// Set of rooms that are skipped because another operator manages them. It is used to report each room only
+/// once.
 #[derive(Debug, Default)]
 pub struct SkippedRooms(Mutex<BTreeSet<String>>);
 
@@ -105,7 +107,7 @@ pub async fn reconcile(stored: Arc<StoredRoom>, context: Arc<Context>) -> Result
     let result = match (&stored.0, managed_elsewhere) {
         (_, Some(other)) => Ok(skip_room(&stored, &other, &context).await),
         (_, None) => {
-            let reconcile = |complete| reconcile_stored(complete, &context);
+            let reconcile = |current| reconcile_stored(current, &context);
             context
                 .metrics
                 .outdated_crds
@@ -167,18 +169,18 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     let stateful_view = StatefulView::from_room(chat_room, &observed, now);
     let stateful_view = stateful_view.as_ref();
     let status_after = |result| status(chat_room, &observed, stateful_view, result, now);
-    let mut was_accepted = true;
+    let mut was_request_rejected = false;
     let mut is_rebalancing = false;
     let mut failure = None;
-    let mut has_obstacles = false;
+    let mut has_failed_writes = false;
     let status = match validated {
         Err(errors) => status_after(ReconcileResult::Invalid(&errors)),
         Ok(room) => {
             let plan = plan(&room, &observed, stateful_view, now);
             let (outcome, error) = apply(client, caches, metrics, chat_room, &room, &observed, plan).await;
             failure = error;
-            has_obstacles = !outcome.obstacles.is_empty();
-            was_accepted = outcome.rejected_request.is_none();
+            has_failed_writes = !outcome.obstacles.is_empty();
+            was_request_rejected = outcome.rejected_request.is_some();
             is_rebalancing = outcome.is_rebalancing;
             events::publish(client, chat_room, events::for_outcome(&outcome)).await;
             status_after(ReconcileResult::Applied(&room, &outcome))
@@ -195,25 +197,25 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     if let Some(error) = failure {
         return Err(error);
     }
-    // Foreign objects have no room label, so no watch reports their changes.
+    // Objects that the room does not own have no room label, so no watch reports their changes.
     let foreign_objects = (!observed.foreign_objects.is_empty()).then_some(REQUEUE_FOREIGN_OBJECTS);
     let kubernetes_nodes = (!observed.volume_hosts.is_empty()).then_some(REQUEUE_KUBERNETES_NODES);
     let awaits_job =
         observed.backups.awaits_job || (observed.backups.is_incomplete && chat_room.spec.backup.is_some());
-    let refused_pods = (!observed.pod_creation_errors.is_empty() || awaits_job || has_obstacles)
+    let rejected_objects = (!observed.pod_creation_errors.is_empty() || awaits_job || has_failed_writes)
         .then_some(REQUEUE_REJECTED_OBJECTS);
     let is_new = |claim: &Arc<_>| storage::awaits_scheduler(claim, now);
     let new_claims = observed.all_claims().any(is_new).then_some(REQUEUE_NEW_CLAIMS);
     let jobs = observed.backups.is_running().then_some(REQUEUE_JOBS);
-    let rejected_request = (!was_accepted).then_some(REQUEUE_REJECTED_REQUEST);
+    let rejected_request = was_request_rejected.then_some(REQUEUE_REJECTED_REQUEST);
     let rebalancing = is_rebalancing.then_some(REQUEUE_REBALANCING);
     let refresh = settings::pods_with_stale_config(&observed).next().map(|_| settings::REFRESH_INTERVAL);
     let upgrade_wait = wait.map(|wait| backoff::with_jitter(wait.requeue));
-    let soon = [
+    let requested_delay = [
         requeue_after,
         foreign_objects,
         kubernetes_nodes,
-        refused_pods,
+        rejected_objects,
         new_claims,
         jobs,
         upgrade_wait,
@@ -224,7 +226,7 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     .into_iter()
     .flatten()
     .min();
-    Ok(Action::requeue(requeue_delay(soon, status_change, now)))
+    Ok(Action::requeue(requeue_delay(requested_delay, status_change, now)))
 }
 
 /// Handles a failure to read a room's objects, and returns `error`. Sets the room's status to unknown if the
@@ -238,11 +240,11 @@ async fn report_unreadable(room: &ChatRoom, error: Error, context: &Context) -> 
     Err(error)
 }
 
-/// Requests a rollout slot if an operator upgrade changes the room's pods. Returns why the room must wait, or
-/// `None` if it may proceed.
+/// Requests the room's place in the upgrade queue if an operator upgrade changes its pods. Returns the reason
+/// to wait, or `None` if the room may proceed.
 ///
 /// A room that is not Ready never waits, because a rollout cannot make it less available. A paused room is
-/// not changed, so it needs no slot.
+/// not rolled out, so it is not queued.
 fn request_rollout_slot(
     chat_room: &ChatRoom,
     room: &Room,
@@ -262,11 +264,16 @@ fn request_rollout_slot(
     context.upgrades.request(&key, Instant::now(), |room| context.managed_rooms.contains(room))
 }
 
-/// Returns the requeue delay: the minimum of `soon`, the time until `status_change`, and the resync interval.
-fn requeue_delay(soon: Option<Duration>, status_change: Option<Timestamp>, now: Timestamp) -> Duration {
-    let until_status_change = status_change.map(|at| at.duration_since(now).unsigned_abs());
-    let regular = backoff::with_jitter(RESYNC_INTERVAL);
-    [soon, until_status_change].into_iter().flatten().fold(regular, Duration::min)
+/// Returns the delay until the next reconcile. This is the shortest of `requested_delay`, the time until
+/// `next_status_change`, and the resync interval.
+fn requeue_delay(
+    requested_delay: Option<Duration>,
+    next_status_change: Option<Timestamp>,
+    now: Timestamp,
+) -> Duration {
+    let until_status_change = next_status_change.map(|at| at.duration_since(now).unsigned_abs());
+    let resync = backoff::with_jitter(RESYNC_INTERVAL);
+    [requested_delay, until_status_change].into_iter().flatten().fold(resync, Duration::min)
 }
 
 /// Reports in the status that a room cannot be deserialized, for example because the CRD is newer than the

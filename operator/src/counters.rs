@@ -8,8 +8,8 @@ pub const MIN_UPDATE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns whether a counter differs from its last reported value by at least 10 %. Any change from zero is
 /// significant.
-pub fn is_significant_change(reported: u32, now: u32) -> bool {
-    u64::from(reported.abs_diff(now)) * 10 >= u64::from(reported.max(1)) && reported != now
+pub fn is_significant_change(reported: u32, current: u32) -> bool {
+    u64::from(reported.abs_diff(current)) * 10 >= u64::from(reported.max(1)) && reported != current
 }
 
 #[cfg(test)]
@@ -17,7 +17,7 @@ mod tests {
     use super::is_significant_change;
 
     #[test]
-    fn change_by_a_tenth_is_significant() {
+    fn change_of_ten_percent_is_significant() {
         assert!(
             is_significant_change(0, 1)
                 && is_significant_change(1, 0)

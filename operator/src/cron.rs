@@ -57,7 +57,7 @@ impl Cron {
     fn parse_in_zone(schedule: &str, zone: TimeZone) -> Result<Self, String> {
         if let Some(text) = schedule.strip_prefix("@every ") {
             let interval = parse_go_duration(text)
-                .ok_or_else(|| format!("`{text}` is no duration: write it as 1h30m"))?;
+                .ok_or_else(|| format!("`{text}` is not a valid duration: use a format such as 1h30m"))?;
             return Ok(Self::Every(interval.max(MIN_INTERVAL)));
         }
         let fields = match schedule {
@@ -70,7 +70,9 @@ impl Cron {
         };
         let [minutes, hours, days, months, weekdays] = fields.split_whitespace().collect::<Vec<_>>()[..]
         else {
-            return Err("write five fields, such as \"0 3 * * *\", or @hourly, @daily, @weekly".into());
+            return Err(
+                "expected five fields, such as \"0 3 * * *\", or one of @hourly, @daily and @weekly".into()
+            );
         };
         Ok(Self::Calendar(Calendar {
             minutes: CronField::parse(minutes, "minute", (0, 59), &[])?,
@@ -97,8 +99,9 @@ impl Cron {
         }
     }
 
-    /// Returns the first run in the next year that is skipped because daylight saving time starts. Skipped
-    /// runs are ignored if another run follows within an hour of the change.
+    /// Returns the first run within the next year that is skipped because daylight saving time starts.
+    ///
+    /// A skipped run does not count if another run follows within an hour of the clock change.
     pub fn first_run_skipped_by_dst(&self, now: Timestamp) -> Option<DateTime> {
         let Self::Calendar(calendar) = self else { return None };
         let (zone, second) = (&calendar.zone, SignedDuration::from_secs(1));
@@ -106,42 +109,49 @@ impl Cron {
         changes.take_while(|at| at.duration_since(now).as_hours() <= 366 * 24).find_map(|at| {
             let (before, after) = (zone.to_datetime(at - second), zone.to_datetime(at));
             let dates = [before.date(), after.date()].into_iter().filter(|date| calendar.matches_date(*date));
-            let lost = dates
+            let skipped = dates
                 .flat_map(|date| calendar.times_on(date))
                 .find(|time| before < *time && *time < after)?;
             self.next_after(at - second)
                 .is_none_or(|next| next.duration_since(at).as_hours() >= 1)
-                .then_some(lost)
+                .then_some(skipped)
         })
     }
 }
 
-/// Returns the earliest scheduled run for which the CronJob has not created a Job yet. The time may be in the
+/// Returns the time of the earliest scheduled run whose Job has not been created yet. The time may be in the
 /// past.
 pub fn pending_run(cron_job: &CronJob) -> Option<Timestamp> {
-    let (cron, last) = active_schedule(cron_job)?;
-    cron.next_after(last)
+    let ActiveSchedule { cron, last_run } = active_schedule(cron_job)?;
+    cron.next_after(last_run)
 }
 
 /// Returns the CronJob's first scheduled run after `now`.
 pub fn next_run(cron_job: &CronJob, now: Timestamp) -> Option<Timestamp> {
-    let (cron, last) = active_schedule(cron_job)?;
+    let ActiveSchedule { cron, last_run } = active_schedule(cron_job)?;
     match cron {
         Cron::Every(interval) => {
-            let passed = now.duration_since(last).as_secs().max(0);
-            cron.next_after(last + SignedDuration::from_secs(passed - passed % interval.as_secs()))
+            let elapsed = now.duration_since(last_run).as_secs().max(0);
+            cron.next_after(last_run + SignedDuration::from_secs(elapsed - elapsed % interval.as_secs()))
         }
         Cron::Calendar(_) => cron.next_after(now),
     }
 }
 
-/// Returns a CronJob's schedule and the time from which its next run is computed: the last scheduled run, or
-/// else its creation. Returns `None` if the CronJob is suspended or its schedule cannot be parsed.
-fn active_schedule(cron_job: &CronJob) -> Option<(Cron, Timestamp)> {
+/// The parsed schedule of a CronJob that is not suspended.
+struct ActiveSchedule {
+    cron: Cron,
+    /// Time of the last scheduled run, or the CronJob's creation time if it has never run.
+    last_run: Timestamp,
+}
+
+/// Returns a CronJob's schedule, or `None` if the CronJob is suspended or its schedule cannot be parsed.
+fn active_schedule(cron_job: &CronJob) -> Option<ActiveSchedule> {
     let spec = Some(&cron_job.spec).filter(|spec| spec.suspend != Some(true))?;
     let scheduled = cron_job.status.as_ref().and_then(|status| status.last_schedule_time.as_ref());
-    let last = scheduled.or(cron_job.metadata.creation_timestamp.as_ref())?.0;
-    Some((Cron::parse(&spec.schedule, spec.time_zone.as_deref()?).ok()?, last))
+    let last_run = scheduled.or(cron_job.metadata.creation_timestamp.as_ref())?.0;
+    let cron = Cron::parse(&spec.schedule, spec.time_zone.as_deref()?).ok()?;
+    Some(ActiveSchedule { cron, last_run })
 }
 
 impl Calendar {
@@ -171,17 +181,17 @@ impl Calendar {
 }
 
 impl CronField {
-    fn parse(field: &str, what: &str, bounds: (i8, i8), names: &[&str]) -> Result<Self, String> {
-        let mut values = Self::default();
+    fn parse(field: &str, field_name: &str, bounds: (i8, i8), names: &[&str]) -> Result<Self, String> {
+        let mut parsed = Self::default();
         for item in field.split(',').filter(|item| !item.is_empty()) {
-            values.add(item, bounds, names).ok_or_else(|| {
+            parsed.add(item, bounds, names).ok_or_else(|| {
                 let (min, max) = bounds;
-                format!("the {what} cannot be `{item}`: write numbers from {min} to {max}, as in 1,3 or 1-5 or */2")
+                format!("`{item}` is not a valid {field_name}: use numbers from {min} to {max}, in a form such as `1,3`, `1-5` or `*/2`")
             })?;
         }
-        values.listed.sort_unstable();
-        values.listed.dedup();
-        Ok(values)
+        parsed.listed.sort_unstable();
+        parsed.listed.dedup();
+        Ok(parsed)
     }
 
     fn add(&mut self, item: &str, (min, max): (i8, i8), names: &[&str]) -> Option<()> {
@@ -249,7 +259,7 @@ mod tests {
     use crate::testing::NOW;
 
     #[test]
-    fn runs_are_those_of_kubernetes() {
+    fn next_run_matches_kubernetes() {
         for line in include_str!("cron/runs.txt").lines().filter(|line| !line.starts_with('#')) {
             let [schedule, zone, after, expected] = line.split('|').collect::<Vec<_>>()[..] else {
                 panic!("{line}")
@@ -262,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn skipped_run_is_found_unless_another_follows() {
+    fn run_skipped_by_dst_is_found_unless_another_run_follows() {
         for (schedule, zone, expected) in [
             ("30 2 * * *", "America/New_York", Some("2027-03-14T02:30:00")),
             ("@daily", "America/Santiago", Some("2027-09-05T00:00:00")),

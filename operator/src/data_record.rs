@@ -1,8 +1,10 @@
-//! The persistent record of which data a room has and whether that data was lost. This module does no I/O.
+//! A persistent record that identifies a room's data and notes whether that data was lost. This module does
+//! no I/O.
 //!
-//! The record is stored in the room's status. An older operator or CRD erases those fields, so a stateless
-//! room keeps a copy in an annotation on its ConfigMap, which is not part of any operator's server-side
-//! apply. A stateful room needs no copy, because every version preserves `status.cluster`.
+//! The record is stored in the room's status, but an older operator or CRD erases those fields. A stateless
+//! room therefore keeps a copy in an annotation on its ConfigMap. No operator version includes that
+//! annotation in its server-side apply. A stateful room needs no copy, because every version preserves
+//! `status.cluster`.
 
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
@@ -30,20 +32,23 @@ impl DataRecord {
         Some(Self { data: status.data.clone(), loss: status.data_loss.clone() })
     }
 
-    /// Returns the room identity under which the room's data is stored. After a data loss, this is the
-    /// identity of the lost data.
+    /// Returns the identity of the room that created the data, which is normally that room's UID. After a
+    /// data loss, it refers to the lost data.
     pub fn identity(self) -> Option<String> {
         self.loss.map(|loss| loss.data).or(self.data)?.identity
     }
 }
 
-/// Returns the desired value of the ConfigMap annotation that holds a copy of the data record. Returns `None`
-/// for a stateful room, or if the status has no record.
+/// Serializes the data record in a room's status, for the copy that is kept in a ConfigMap annotation.
+///
+/// Returns `None` if the room is stateful or its status has no record.
 pub fn desired_annotation(room: &ChatRoom) -> Option<String> {
     let Mode::Stateless(_) = room.spec.mode else { return None };
     let mut record = DataRecord::in_status(room)?;
     // The data ID is sufficient and, unlike `events`, never changes.
-    record.data.iter_mut().filter(|data| data.id.is_some()).for_each(|data| data.events = None);
+    if let Some(data) = record.data.as_mut().filter(|data| data.id.is_some()) {
+        data.events = None;
+    }
     serde_json::to_string(&record).ok()
 }
 

@@ -6,10 +6,10 @@
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A request to the API server failed. It is retried with exponential backoff.
-    #[error("{doing}: {}", format_with_causes(.source))]
-    Transient { doing: String, source: kube::Error },
+    #[error("{operation}: {}", format_with_causes(.source))]
+    Transient { operation: String, source: kube::Error },
     /// A bug in the operator.
-    #[error("this is a bug in chatroom-operator: {0}")]
+    #[error("internal error (a bug in chatroom-operator): {0}")]
     Bug(String),
 }
 
@@ -22,14 +22,14 @@ impl Error {
         Self::classify(format!("writing {kind} {name}"), source)
     }
 
-    fn classify(doing: String, source: kube::Error) -> Self {
+    fn classify(operation: String, source: kube::Error) -> Self {
         match source {
             // The operator built an invalid request, or cannot parse an object of a kind that it
             // defines or uses.
             kube::Error::SerdeError(_) | kube::Error::BuildRequest(_) | kube::Error::HttpError(_) => {
-                Self::Bug(format!("{doing}: {source}"))
+                Self::Bug(format!("{operation}: {source}"))
             }
-            source => Self::Transient { doing, source },
+            source => Self::Transient { operation, source },
         }
     }
 
@@ -42,8 +42,8 @@ impl Error {
     }
 }
 
-/// Returns the API server's message if it rejected an object permanently (400, 403 or 422), so that a user
-/// has to fix the cause. Returns `None` for errors that may be transient.
+/// Returns the API server's error message if it rejected a request permanently (400, 403 or 422). Returns
+/// `None` for errors that may be transient.
 pub fn rejection_message(error: &kube::Error) -> Option<String> {
     match error {
         kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422) => Some(status.message.clone()),

@@ -27,8 +27,8 @@ pub struct Health {
     start: Instant,
     /// Milliseconds from `start` to the last heartbeat.
     heartbeat_ms: AtomicU64,
-    /// Readiness of each watch scope: `None` if ready, or the reason why the operator cannot manage the
-    /// scope's rooms.
+    /// Readiness of each watch scope (a namespace or the whole cluster). The value is `None` if the scope is
+    /// ready, and otherwise the reason why it is not.
     scopes: Mutex<BTreeMap<WatchScope, Option<String>>>,
 }
 
@@ -39,7 +39,7 @@ impl Default for Health {
 }
 
 impl Health {
-    /// Marks a watch scope as ready: the operator is either its leader or on standby.
+    /// Marks a watch scope as ready, which means that this operator is its leader or a standby.
     pub fn set_ready(&self, scope: &WatchScope) {
         self.lock().insert(scope.clone(), None);
     }
@@ -57,7 +57,7 @@ impl Health {
         self.scopes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a liveness heartbeat at a fixed interval for as long as the future is polled.
+    /// Records a liveness heartbeat at a fixed interval. Never returns.
     pub async fn heartbeat(&self) -> ! {
         loop {
             self.record_heartbeat(Instant::now());
@@ -84,9 +84,10 @@ impl Health {
         (StatusCode::OK, "ok\n".into())
     }
 
-    /// Returns the response to the readiness probe. The operator is ready if at least one watch scope is
-    /// ready, so that a missing namespace does not block the rollout of an operator that also manages other
-    /// namespaces.
+    /// Returns the response to the readiness probe.
+    ///
+    /// The operator is ready if at least one watch scope is ready. One missing namespace thus does not block
+    /// the rollout of an operator that watches several.
     fn readyz(&self) -> (StatusCode, String) {
         let scopes = self.lock();
         let reasons: String = scopes.values().flatten().map(|why| format!("{why}\n")).collect();
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn one_namespace_that_fails_is_named_and_leaves_the_operator_ready() {
+    fn one_failing_namespace_is_reported_without_failing_readiness() {
         let health = Health::default();
         let [one, two] = ["one", "two"].map(|name| WatchScope::Namespace(name.into()));
         health.set_not_ready(&one, "one is forbidden".into());

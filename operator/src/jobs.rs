@@ -13,8 +13,8 @@ pub const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
 
 /// Returns the backup destination from a Job's annotations. Returns `None` for Jobs created by older operator
 /// versions, which do not set the annotation.
-pub fn destination(job: &ObjectMeta) -> Option<&String> {
-    job.annotations.as_ref()?.get(names::DESTINATION_ANNOTATION)
+pub fn destination(metadata: &ObjectMeta) -> Option<&String> {
+    metadata.annotations.as_ref()?.get(names::DESTINATION_ANNOTATION)
 }
 
 pub fn is_complete(job: &Job) -> bool {

@@ -18,15 +18,17 @@ use crate::{backoff, cli::RunOptions, health::Health, names, watch_scope::WatchS
 /// Duration of the Lease in seconds. This is also how long a standby waits to take over from a crashed
 /// leader.
 const LEASE_SECONDS: u64 = 15;
-/// Number of seconds before its expiry at which the Lease is renewed.
+/// How long before its expiry the Lease is renewed, in seconds.
 const GRACE_SECONDS: u64 = 5;
 /// Timeout for Lease requests. It is short enough that a request fails before the Lease expires.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which a standby replica checks whether the Lease was released.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A candidate in the leader election for one watch scope. All operators that watch the same rooms compete
-/// for the same Lease, so only one of them writes those rooms' objects.
+/// A candidate in the leader election for one namespace or for the whole cluster.
+///
+/// All operators that watch the same rooms compete for the same Lease, so only one of them manages those
+/// rooms.
 pub struct Candidate {
     client: Client,
     scope: WatchScope,
@@ -80,24 +82,29 @@ impl fmt::Display for Identity {
     }
 }
 
-/// The Lease's latest observed resource version, and the local time at which that version was first seen.
+/// Detects that a Lease has expired by tracking how long its resource version has stayed the same.
 ///
-/// Expiry is measured locally, because the timestamps in a Lease come from the holder's clock, which may be
-/// seconds behind.
+/// The timestamps in the Lease are not used, because the holder's clock may be seconds behind.
 #[derive(Default)]
-struct LastChange(Option<(Option<String>, Instant)>);
+struct ExpiryTracker(Option<ObservedVersion>);
 
-impl LastChange {
+/// A resource version of the Lease, and the local time at which it was first seen.
+struct ObservedVersion {
+    version: Option<String>,
+    first_seen: Instant,
+}
+
+impl ExpiryTracker {
     /// Records the observed resource version, and returns whether it has been unchanged for the full Lease
     /// duration.
     fn has_expired(&mut self, version: Option<String>, now: Instant) -> bool {
-        let unchanged = self.0.take().filter(|(seen, _)| *seen == version);
-        let (_, since) = self.0.insert(unchanged.unwrap_or((version, now)));
-        now - *since >= Duration::from_secs(LEASE_SECONDS)
+        let unchanged = self.0.take().filter(|observed| observed.version == version);
+        let observed = self.0.insert(unchanged.unwrap_or(ObservedVersion { version, first_seen: now }));
+        now - observed.first_seen >= Duration::from_secs(LEASE_SECONDS)
     }
 }
 
-/// Handle to an acquired Lease. Leadership lasts until [`Leadership::lost`] returns.
+/// Handle to an acquired Lease. Leadership lasts until [`Leadership::renew_until_lost`] returns.
 pub struct Leadership(LeaseManager);
 
 /// Creates a client for Lease requests, with short timeouts and no retries. With kube's default retries, a
@@ -133,9 +140,9 @@ impl Candidate {
     pub async fn campaign(&self, health: &Health) -> Leadership {
         tracing::info!(lease = %self.lease, identity = %self.identity, "waiting for leadership");
         let mut failures = 0;
-        let mut last_change = LastChange::default();
+        let mut expiry_tracker = ExpiryTracker::default();
         loop {
-            match self.try_campaign(&mut last_change).await {
+            match self.try_campaign(&mut expiry_tracker).await {
                 Ok(CampaignResult::Leading(leadership)) => {
                     health.set_ready(&self.scope);
                     return *leadership;
@@ -145,7 +152,7 @@ impl Candidate {
                     &self.scope,
                     format!(
                         "the ChatRooms of {} are managed by another operator already: {holder} holds the Lease {}. \
-                         Uninstall one of the two, or let each watch its own namespaces",
+                         Uninstall one of the operators, or configure them to watch different namespaces",
                         self.scope, self.lease
                     ),
                 ),
@@ -158,8 +165,8 @@ impl Candidate {
                                 if status.code == 403 && self.scope == WatchScope::AllNamespaces =>
                             {
                                 format!(
-                                    "{what}: install the chart or the manifests of this version, whose ClusterRole allows \
-                                     that. {}",
+                                    "{what}: install the Helm chart or the manifests of this operator version, whose \
+                                     ClusterRole grants the permission. {}",
                                     status.message
                                 )
                             }
@@ -177,8 +184,10 @@ impl Candidate {
         }
     }
 
-    /// Returns the Lease, creating it if it is missing. It is created with server-side apply, because RBAC
-    /// can restrict that to a single object name.
+    /// Returns the Lease, creating it if it is missing.
+    ///
+    /// The Lease is created with server-side apply, because RBAC can restrict `patch` to one object name but
+    /// cannot restrict `create`.
     async fn get_or_create_lease(&self) -> Result<Lease, kube::Error> {
         let leases = Api::<Lease>::namespaced(self.client.clone(), &self.lease.namespace);
         if let Some(lease) = leases.get_opt(self.lease.name).await? {
@@ -189,9 +198,12 @@ impl Candidate {
         leases.patch(self.lease.name, &PatchParams::apply(names::OPERATOR), &empty).await
     }
 
-    async fn try_campaign(&self, last_change: &mut LastChange) -> Result<CampaignResult, LeaseManagerError> {
+    async fn try_campaign(
+        &self,
+        expiry_tracker: &mut ExpiryTracker,
+    ) -> Result<CampaignResult, LeaseManagerError> {
         let lease = self.get_or_create_lease().await?;
-        let has_expired = last_change.has_expired(lease.resource_version(), Instant::now());
+        let has_expired = expiry_tracker.has_expired(lease.resource_version(), Instant::now());
         let holder = lease.spec.and_then(|spec| spec.holder_identity);
         if let Some(holder) = holder.filter(|holder| !has_expired && *holder != self.identity.to_string()) {
             return Ok(match self.identity.is_same_installation(&holder) {
@@ -233,15 +245,18 @@ enum CampaignResult {
 }
 
 impl Leadership {
-    /// Renews the Lease until it is lost. A single failed renewal ends the leadership, because the
-    /// Lease may expire before the next attempt. The same operator can be elected again as soon as
-    /// the API server responds.
+    /// Keeps renewing the Lease, and returns when leadership is lost.
+    ///
+    /// A single failed renewal ends the leadership, because the Lease may expire before the next attempt.
+    /// This operator can be elected again as soon as the API server responds.
     pub async fn lost(&self) {
         loop {
             match self.0.changed().await {
                 Ok(true) => {}
                 Ok(false) => return tracing::warn!("lost the Lease to another operator"),
-                Err(error) => return tracing::warn!(%error, "the Lease could not be renewed"),
+                Err(error) => {
+                    return tracing::warn!(%error, "failed to renew the Lease; giving up leadership");
+                }
             }
         }
     }
@@ -249,7 +264,7 @@ impl Leadership {
     /// Releases the Lease, so that the next leader does not have to wait for it to expire.
     pub async fn resign(self) {
         if let Err(error) = self.0.release().await {
-            tracing::warn!(%error, "the Lease could not be released; it expires in {LEASE_SECONDS} s");
+            tracing::warn!(%error, "failed to release the Lease; it expires in {} s", LEASE_SECONDS);
         }
     }
 }
@@ -269,12 +284,12 @@ mod tests {
 
     #[test]
     fn lease_expires_only_after_it_was_seen_unchanged_for_its_duration() {
-        let (start, mut last_change) = (Instant::now(), LastChange::default());
+        let (start, mut expiry_tracker) = (Instant::now(), ExpiryTracker::default());
         for (second, version, expected) in
             [(0, "1", false), (14, "1", false), (16, "2", false), (30, "2", false), (31, "2", true)]
         {
             let now = start + Duration::from_secs(second);
-            assert_eq!(last_change.has_expired(Some(version.into()), now), expected, "at {second} s");
+            assert_eq!(expiry_tracker.has_expired(Some(version.into()), now), expected, "at {second} s");
         }
     }
 

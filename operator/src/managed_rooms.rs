@@ -14,7 +14,8 @@ use crate::{
     watch_scope::WatchScope,
 };
 
-/// The room caches of all watch scopes for which this process is the leader.
+/// Registry of all rooms that this process currently manages, grouped by watch scope (a namespace or the
+/// whole cluster).
 #[derive(Default)]
 pub struct ManagedRooms(Mutex<BTreeMap<WatchScope, ScopeCaches>>);
 

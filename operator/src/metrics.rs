@@ -55,16 +55,23 @@ impl Metrics {
     pub fn new(managed_rooms: Arc<ManagedRooms>) -> Self {
         let mut registry = Registry::default();
         let status_times = StatusTimes::default();
-        registry.register_collector(Box::new(RoomCollector(managed_rooms, Arc::clone(&status_times))));
+        registry.register_collector(Box::new(RoomCollector {
+            managed_rooms,
+            status_times: Arc::clone(&status_times),
+        }));
         let outdated_crds = OutdatedCrds::default();
         registry.register_collector(Box::new(outdated_crds.clone()));
-        let own = registry.sub_registry_with_prefix("chatroom_operator");
+        let prefixed = registry.sub_registry_with_prefix("chatroom_operator");
         let reconciles = Family::default();
-        own.register("reconciles", "Reconciles by outcome: ok, transient or bug", reconciles.clone());
+        prefixed.register("reconciles", "Reconciles by outcome: ok, transient or bug", reconciles.clone());
         let reconcile_seconds = Histogram::new(RECONCILE_BUCKETS);
-        own.register("reconcile_seconds", "Duration of a reconcile", reconcile_seconds.clone());
+        prefixed.register("reconcile_seconds", "Duration of a reconcile", reconcile_seconds.clone());
         let writes = Family::default();
-        own.register("writes", "Writes to the API server by kind, except Leases and events", writes.clone());
+        prefixed.register(
+            "writes",
+            "Writes to the API server by kind, except Leases and events",
+            writes.clone(),
+        );
         Self {
             registry: Arc::new(registry),
             outdated_crds,
@@ -84,9 +91,9 @@ impl Metrics {
         }
     }
 
-    pub fn count_reconcile(&self, outcome: &str, took: Duration) {
+    pub fn count_reconcile(&self, outcome: &str, duration: Duration) {
         self.reconciles.get_or_create(&OutcomeLabel { outcome: outcome.into() }).inc();
-        self.reconcile_seconds.observe(took.as_secs_f64());
+        self.reconcile_seconds.observe(duration.as_secs_f64());
     }
 
     /// Counts a write of the given object kind to the API server, whether or not it succeeds.
@@ -105,7 +112,10 @@ impl Metrics {
 
 /// Collects per-room metrics from the caches at each scrape, so that the series of a deleted room disappear
 /// with it.
-struct RoomCollector(Arc<ManagedRooms>, StatusTimes);
+struct RoomCollector {
+    managed_rooms: Arc<ManagedRooms>,
+    status_times: StatusTimes,
+}
 
 impl fmt::Debug for RoomCollector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -115,19 +125,23 @@ impl fmt::Debug for RoomCollector {
 
 impl Collector for RoomCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let Self(managed_rooms, status_times) = self;
+        let Self { managed_rooms, status_times } = self;
         let leads = usize::from(!managed_rooms.is_empty());
         let rooms = managed_rooms.rooms();
         for (name, help, value) in [
-            ("leader", "1 while this operator is a leader", leads),
-            ("rooms", "ChatRooms known to the leader", rooms.len()),
-            ("nodes_followed", "Chat nodes whose status is monitored", managed_rooms.monitored_nodes()),
+            ("leader", "1 if this operator replica is a leader, otherwise 0", leads),
+            ("rooms", "Number of ChatRooms that this operator replica manages", rooms.len()),
+            (
+                "nodes_followed",
+                "Number of chat nodes whose status is monitored",
+                managed_rooms.monitored_nodes(),
+            ),
         ] {
             let gauge = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
             let name = format!("chatroom_operator_{name}");
             gauge.encode(encoder.encode_descriptor(&name, help, None, gauge.metric_type())?)?;
         }
-        let help = "1 while the condition Ready of a ChatRoom is True, with the reason of the condition";
+        let help = "1 if a ChatRoom's Ready condition is True, otherwise 0; labelled with the reason";
         let mut family =
             encoder.encode_descriptor("chatroom_operator_room_ready", help, None, MetricType::Gauge)?;
         for stored in &rooms {
@@ -143,7 +157,8 @@ impl Collector for RoomCollector {
             let is_ready = ready.is_some_and(|ready| ready.status == "True");
             ConstGauge::new(i64::from(is_ready)).encode(family.encode_family(&labels)?)?;
         }
-        let help = "Open client connections of a ChatRoom; missing while one of its nodes does not answer";
+        let help =
+            "Open client connections of a ChatRoom; absent while any of its chat nodes is unresponsive";
         let mut family =
             encoder.encode_descriptor("chatroom_operator_room_connections", help, None, MetricType::Gauge)?;
         let mut connections = managed_rooms.connections();
@@ -155,7 +170,7 @@ impl Collector for RoomCollector {
             ConstGauge::new(i64::from(connections)).encode(family.encode_family(&labels)?)?;
         }
         encode_conditions(&mut encoder, &rooms)?;
-        let help = "When the status of a ChatRoom was last checked, in seconds since 1970; 0 if never";
+        let help = "Unix time at which a ChatRoom's status was last checked; 0 if it was never checked";
         let times = status_times.lock().unwrap_or_else(PoisonError::into_inner).clone();
         encode_room_gauge(
             &mut encoder,
@@ -164,22 +179,21 @@ impl Collector for RoomCollector {
             &rooms,
             |stored| Some(times.get(&room_key(stored)).map_or(0, |at| at.as_second())),
         )?;
-        let help =
-            "When the last good backup of a ChatRoom is too old for its schedule, in seconds since 1970";
+        let help = "Unix time at which a ChatRoom's next backup becomes overdue";
         let name = "chatroom_operator_room_backup_deadline_timestamp_seconds";
         encode_status_gauge(&mut encoder, name, help, &rooms, |status| {
             Some(status.backup_deadline.as_ref()?.0.as_second())
         })?;
-        let help = "1 while the condition BackedUp of a ChatRoom is True, 0 while it is False";
+        let help = "1 if a ChatRoom's BackedUp condition is True, 0 if it is False";
         encode_status_gauge(&mut encoder, "chatroom_operator_room_backed_up", help, &rooms, |status| {
             let backed_up = condition_types::find(&status.conditions, condition_types::BACKED_UP)?;
             (backed_up.status != "Unknown").then(|| i64::from(backed_up.status == "True"))
         })?;
-        let help = "1 while a ChatRoom has lost its data, and nobody has accepted the loss";
+        let help = "1 if a ChatRoom has lost its data and the loss has not been accepted, otherwise 0";
         encode_status_gauge(&mut encoder, "chatroom_operator_room_data_lost", help, &rooms, |status| {
             Some(i64::from(status.data_loss.is_some()))
         })?;
-        let help = "When the last good backup of a ChatRoom was taken, in seconds since 1970";
+        let help = "Unix time of a ChatRoom's last successful backup";
         encode_status_gauge(
             &mut encoder,
             "chatroom_operator_room_last_backup_timestamp_seconds",
@@ -194,8 +208,7 @@ fn status_of(stored: &StoredRoom) -> Option<&ChatRoomStatus> {
     stored.0.as_ref().ok()?.status.as_ref()
 }
 
-/// Returns whether the room is hibernated or scaled to zero and has no chat nodes left, so that it cannot
-/// have clients.
+/// Returns whether the room has stopped all its chat nodes because it is hibernated or scaled to zero.
 fn is_stopped(status: &ChatRoomStatus) -> bool {
     let ready = condition_types::find(&status.conditions, condition_types::READY);
     let hibernated = condition_types::find(&status.conditions, condition_types::HIBERNATED);
@@ -205,7 +218,7 @@ fn is_stopped(status: &ChatRoomStatus) -> bool {
 }
 
 fn encode_conditions(encoder: &mut DescriptorEncoder<'_>, rooms: &[Arc<StoredRoom>]) -> fmt::Result {
-    let help = "1 for each condition that a ChatRoom has";
+    let help = "Conditions of a ChatRoom, with one series per condition; the value is always 1";
     let mut family =
         encoder.encode_descriptor("chatroom_operator_room_condition", help, None, MetricType::Gauge)?;
     for stored in rooms {
@@ -268,7 +281,7 @@ mod tests {
     use crate::{node_tls::MasterKey, nodes::NodeMonitor, testing::small_room, watch_scope::WatchScope};
 
     #[test]
-    fn each_room_is_served_with_its_readiness_while_this_operator_leads() {
+    fn room_metrics_are_exported_only_while_this_operator_leads() {
         let (rooms, mut writer) = reflector::store();
         for (name, type_, status, reason) in [
             ("lounge", "Ready", "True", "Serving"),
@@ -312,7 +325,7 @@ mod tests {
         }
         assert!(
             !text.contains(r#"room_connections{namespace="default",chatroom="attic""#),
-            "it is not known"
+            "the number of connections is unknown"
         );
         drop(leadership);
         assert!(!metrics.text().contains("lounge"));

@@ -9,10 +9,11 @@ pub const OPERATOR: &str = "chatroom-operator";
 /// Default name of the RBAC role for experiment pods. `--experiment-role` overrides it.
 pub const EXPERIMENT_ROLE: &str = "chatroom-operator-experiments";
 
-/// Name of the leader election Lease of a namespace-scoped operator, created in the watched namespace.
+/// Name of the leader election Lease of a namespace-scoped operator. The Lease is created in the watched
+/// namespace.
 ///
-/// A cluster-wide operator skips the rooms in that namespace until the Lease is deleted or abandoned, even if
-/// the namespace-scoped operator is briefly down.
+/// A cluster-wide operator skips that namespace until the Lease is deleted or abandoned. A brief outage of
+/// the namespace-scoped operator therefore causes no takeover.
 pub const NAMESPACE_LEASE: &str = "chatroom-operator";
 
 /// Name of the leader election Lease of a cluster-wide operator. All cluster-wide operators use the same
@@ -23,7 +24,7 @@ pub const CLUSTER_LEASE: &str = "chatroom-operator-cluster";
 /// its use.
 pub const CLUSTER_LEASE_NAMESPACE: &str = "default";
 
-/// Label that distinguishes the chat nodes' objects from the store's objects.
+/// Standard label for the application name. It distinguishes a room's chat nodes from its data store.
 pub const APP_LABEL: &str = "app.kubernetes.io/name";
 
 /// Standard label that identifies the tool that manages an object.
@@ -35,7 +36,7 @@ pub const ROOM_LABEL: &str = "chatroom.dev/room";
 /// Label on the Job, the pods and the rooms of an experiment; its value is the experiment's name.
 pub const EXPERIMENT_LABEL: &str = "chatroom.dev/experiment";
 
-/// Default image of the stores that the operator runs.
+/// Default Valkey image for the data stores that the operator manages.
 pub const STORE_IMAGE: &str = "docker.io/valkey/valkey:8-alpine";
 
 /// Annotation on every object of a room that holds a hash of the applied content. The object is applied again
@@ -50,47 +51,48 @@ pub const TEMPLATE_HASH_ANNOTATION: &str = "chatroom.dev/template";
 /// [`TEMPLATE_HASH_ANNOTATION`].
 pub const DESTINATION_ANNOTATION: &str = "chatroom.dev/destination";
 
-/// Annotation on the chat nodes' StatefulSet or Deployment that marks a rollout caused by an operator upgrade
-/// rather than by a spec change. Its value is the hash of the pod template.
+/// Annotation on a StatefulSet or Deployment that marks its rollout as caused by an operator upgrade. Its
+/// value is the hash of the pod template.
 pub const UPGRADE_ANNOTATION: &str = "chatroom.dev/upgrade";
 
-/// Pod annotation that holds the configuration's hash as of the last change that required a restart. Changing
-/// it rolls the pods.
+/// Pod annotation with a hash of the configuration. It is updated only for changes that require a restart,
+/// which triggers a rollout.
 pub const CONFIG_ANNOTATION: &str = "chatroom.dev/config";
 
-/// Annotation on the chat nodes' StatefulSet or Deployment that holds a hash of the settings that chat nodes
-/// read only at startup.
+/// Annotation on a StatefulSet or Deployment with a hash of the settings that chat nodes read only at
+/// startup.
 pub const FIXED_CONFIG_ANNOTATION: &str = "chatroom.dev/fixed-config";
 
-/// Annotation on the StatefulSet or Deployment of a hibernated room that records the replica count before
-/// hibernation.
+/// Annotation on a StatefulSet or Deployment that stores the replica count to restore when the room resumes
+/// from hibernation.
 pub const AWAKE_REPLICAS_ANNOTATION: &str = "chatroom.dev/awake-replicas";
 
-/// Annotation on a managed store's StatefulSet that records that a ResourceQuota required a CPU limit.
+/// Annotation on the data store's StatefulSet. It records that a CPU limit was added because a ResourceQuota
+/// requires one.
 pub const CPU_LIMITED_ANNOTATION: &str = "chatroom.dev/cpu-limited";
 
 /// Pod annotation that the operator updates to make the kubelet refresh the pod's mounted files. Its value is
 /// the time of the update, in Unix seconds.
 pub const REFRESHED_ANNOTATION: &str = "chatroom.dev/refreshed-at";
 
-/// Annotation on a room's ConfigMap that holds a hash of the certificate Secrets last applied for the chat
-/// nodes.
+/// Annotation on a room's ConfigMap with a hash of the certificate Secrets that the operator last applied.
 pub const CERTIFICATES_HASH_ANNOTATION: &str = "chatroom.dev/control";
 
-/// Annotation that a user sets on a new ChatRoom to take over the identity of an earlier room. Its value is
-/// the earlier room's UID or `status.identity`.
+/// Annotation that a user sets on a new ChatRoom to take over the data of an earlier room. Its value is the
+/// earlier room's UID or `status.identity`.
 ///
-/// The operator also sets it on the PVC of a managed store.
+/// The operator also sets this annotation on the PVC of a managed store.
 pub const IDENTITY_ANNOTATION: &str = "chatroom.dev/identity";
 
-/// Annotation on pods with a control port. Its value is the identity of the room whose certificate authority
-/// the pod trusts.
+/// Pod annotation that identifies the room whose certificate authority the pod trusts. Its value is normally
+/// the room's UID.
 pub const ROOM_UID_ANNOTATION: &str = "chatroom.dev/room-uid";
 
-/// Annotation that a user sets on a ChatRoom to request an unsafe recovery, in the form `MEMBER@CLUSTER`.
+/// Annotation that a user sets on a ChatRoom to force recovery from a single Raft member. Its value has the
+/// form `MEMBER@CLUSTER`.
 ///
-/// That Raft member continues alone, and the rest of the cluster is abandoned. The recovery assigns a new
-/// cluster ID, so a leftover annotation has no further effect.
+/// All other members are abandoned. The recovery assigns a new cluster ID, so a leftover annotation has no
+/// further effect.
 pub const UNSAFE_RECOVERY_ANNOTATION: &str = "chatroom.dev/rescue";
 
 /// Annotation that a user sets on a ChatRoom to delete data before its grace period ends. Its value is a
@@ -104,8 +106,10 @@ pub const ACCEPT_DATA_LOSS_ANNOTATION: &str = "chatroom.dev/accept-data-loss";
 /// Annotation on a room's ConfigMap that holds a copy of `status.data` and `status.dataLoss`.
 pub const DATA_RECORD_ANNOTATION: &str = "chatroom.dev/data-record";
 
-/// Annotation on the backup CronJob that records a pending reduction of the backup retention: when it takes
-/// effect, since when it has been pending, and the new values.
+/// Annotation on the backup CronJob that records a pending reduction of the backup retention.
+///
+/// Its value contains the time at which the reduction takes effect, the time since which it has been pending,
+/// and the new settings.
 pub const LOWERED_RETENTION_ANNOTATION: &str = "chatroom.dev/lowered-retention";
 
 /// Annotation that a user sets on a ChatRoom to restart its chat nodes, usually with a timestamp as the
@@ -118,8 +122,9 @@ pub const OPENSHIFT_GROUP: &str = "security.openshift.io";
 /// Label that Velero sets on every object that it restores.
 pub const VELERO_RESTORE_LABEL: &str = "velero.io/restore-name";
 
-/// Annotation on a PVC with a restored volume, set once the chat node that uses the volume has become a
-/// member of the room. Its value is the PVC's own UID.
+/// Annotation that marks a PVC restored by a backup tool, such as Velero, as in use by the room.
+///
+/// It is set once the PVC's chat node has joined the Raft cluster. Its value is the PVC's own UID.
 pub const USED_CLAIM_ANNOTATION: &str = "chatroom.dev/used";
 
 /// PVC annotation that records the size that the operator requested. It ensures that the operator cancels
@@ -143,14 +148,14 @@ pub const DELETION_COST_ANNOTATION: &str = "controller.kubernetes.io/pod-deletio
 /// reflects the pod's current clients.
 pub const DELETION_COST_TIME_ANNOTATION: &str = "chatroom.dev/ranked-at";
 
-/// Label on the temporary replacement pods of a stateful room. Permanent pods do not have to avoid the
-/// Kubernetes nodes on which these pods run.
+/// Label on pods that temporarily replace unavailable pods of a stateful room. The pod anti-affinity rules
+/// ignore pods with this label.
 pub const ADDITIONAL_LABEL: &str = "chatroom.dev/additional";
 
 /// Value of `app.kubernetes.io/name` on chat node pods and their related objects.
 pub const NODE_APP: &str = "chat-node";
 
-/// Value of `app.kubernetes.io/name` on the store that the operator runs.
+/// Value of `app.kubernetes.io/name` on the objects of an operator-managed data store.
 pub const STORE_APP: &str = "chat-store";
 
 /// Value of `app.kubernetes.io/name` on backup and restore objects.
@@ -194,7 +199,7 @@ pub const DATA_VOLUME: &str = "data";
 /// Name of the container in the pod of a chat node.
 pub const NODE_CONTAINER: &str = "chat-node";
 
-/// Name of the container in the pod of a store that the operator runs.
+/// Name of the container in the pod of an operator-managed data store.
 pub const STORE_CONTAINER: &str = "store";
 
 /// Name of the chat node's container port that serves the admin API.
@@ -210,8 +215,7 @@ pub const PEER_PORT: &str = "peer";
 /// Names of all container ports of a chat node.
 pub const CONTAINER_PORTS: [&str; 7] = ["irc", "ircs", "web", "webs", ADMIN_PORT, CONTROL_PORT, PEER_PORT];
 
-/// Key of the certificate in a TLS Secret. This key and the next two follow the `kubernetes.io/tls`
-/// convention.
+/// Key of the certificate in a `kubernetes.io/tls` Secret.
 pub const CERTIFICATE_KEY: &str = "tls.crt";
 pub const PRIVATE_KEY_KEY: &str = "tls.key";
 pub const CA_CERTIFICATES_KEY: &str = "ca.crt";
@@ -219,7 +223,7 @@ pub const CA_CERTIFICATES_KEY: &str = "ca.crt";
 /// Key in the store's Secret that holds the store's URL.
 pub const STORE_URL_KEY: &str = "url";
 
-/// Key in the store's Secret that holds the password, formatted as a line of the store's configuration file.
+/// Key in the data store's Secret that holds a configuration file line with the password.
 pub const STORE_AUTH_KEY: &str = "auth.conf";
 
 /// Returns `namespace/name`, the key that identifies a room in maps and logs.
@@ -285,8 +289,8 @@ pub fn store_claim(room: &str) -> String {
 
 /// Returns the name of the managed store's Secret.
 ///
-/// The name includes part of the room's UID. The operator never reads the Secret, so only the name can
-/// distinguish it from the Secret of an earlier room with the same name.
+/// The name includes part of the room's UID, so that it differs from the Secret of an earlier room with the
+/// same name. The operator never reads the Secret, so it cannot tell the two apart by content.
 pub fn store_secret(room: &str, uid: &str) -> String {
     format!("{room}-store-{}", short_uid(uid))
 }
@@ -324,8 +328,8 @@ pub fn master_key_secret(installation: &str) -> String {
     format!("{installation}-control")
 }
 
-/// Returns the first eight alphanumeric characters of a UID in lowercase, which distinguish rooms with the
-/// same name.
+/// Returns the first eight alphanumeric characters of a UID, in lowercase. The result distinguishes rooms
+/// that have the same name.
 pub fn short_uid(uid: &str) -> String {
     let part: String = uid.chars().filter(char::is_ascii_alphanumeric).take(8).collect();
     part.to_ascii_lowercase()

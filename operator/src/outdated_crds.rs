@@ -34,8 +34,8 @@ use crate::{
 /// Interval at which an object with an outdated CRD is checked again. Upgrading a CRD modifies no objects, so
 /// it may not produce a watch event.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(20);
-/// Time after the last detection at which a CRD is no longer considered outdated. By then its objects have
-/// been deleted or are managed by another leader.
+/// Time for which a CRD is still considered outdated after that was last detected. The entry expires if the
+/// CRD's objects were deleted or another leader manages them.
 const DETECTION_TTL: Duration = Duration::from_secs(120);
 /// Interval at which the `CrdOutdated` event is published again for an object, because events expire.
 const EVENT_REPEAT_INTERVAL: Duration = Duration::from_mins(30);
@@ -52,8 +52,10 @@ struct Detection {
 }
 
 impl OutdatedCrds {
-    /// Runs `reconcile` only if the object's CRD is up to date, re-reading the object if the cached copy may
-    /// have pruned fields. Otherwise reports the outdated CRD and requeues the object.
+    /// Runs `reconcile` if the object's CRD is up to date. Otherwise, reports the outdated CRD and requeues
+    /// the object.
+    ///
+    /// The object is read again first if an older CRD may have pruned fields from the cached copy.
     pub async fn reconcile_if_current<K: HasCrdRevision, F: Future<Output = Result<Action, Error>>>(
         &self,
         client: &Client,
@@ -61,24 +63,24 @@ impl OutdatedCrds {
         reconcile: impl FnOnce(Arc<DeserializeGuard<K>>) -> F,
     ) -> Result<Action, Error> {
         // A cached object reflects the CRD that was installed when the object was cached.
-        let object =
-            if cached.0.as_ref().is_ok_and(K::has_current_revision) && !self.contains(K::crd_name()) {
-                Arc::clone(&cached)
-            } else {
-                let Some(stored) = read_untyped(client, &cached).await? else {
-                    return Ok(Action::await_change());
-                };
-                if stored.data["status"][CRD_REVISIONS][K::revision()].is_null() {
-                    return Ok(self.report(client, &cached).await);
-                }
-                if self.lock().remove(K::crd_name()).is_some() {
-                    tracing::info!(crd = K::crd_name(), "the CRD is current again");
-                }
-                let parsed = serde_json::from_value(json!(stored));
-                Arc::new(parsed.map_err(|error| {
-                    Error::Bug(format!("the API server's object has no metadata: {error}"))
-                })?)
+        let object = if cached.0.as_ref().is_ok_and(K::has_current_revision) && !self.contains(K::crd_name())
+        {
+            Arc::clone(&cached)
+        } else {
+            let Some(stored) = read_untyped(client, &cached).await? else {
+                return Ok(Action::await_change());
             };
+            if stored.data["status"][CRD_REVISIONS][K::revision()].is_null() {
+                return Ok(self.report(client, &cached).await);
+            }
+            if self.lock().remove(K::crd_name()).is_some() {
+                tracing::info!(crd = K::crd_name(), "the CRD is up to date again; resuming reconciliation");
+            }
+            let parsed = serde_json::from_value(json!(stored));
+            Arc::new(parsed.map_err(|error| {
+                Error::Bug(format!("the API server returned an object without valid metadata: {error}"))
+            })?)
+        };
         match reconcile(object).await {
             Err(Error::Transient { source: kube::Error::Api(status), .. })
                 if status.message.contains(CRD_REVISIONS) =>
@@ -90,31 +92,32 @@ impl OutdatedCrds {
     }
 
     pub fn contains(&self, crd: &str) -> bool {
-        self.lock().get(crd).is_some_and(|finding| finding.last_seen.elapsed() < DETECTION_TTL)
+        self.lock().get(crd).is_some_and(|detection| detection.last_seen.elapsed() < DETECTION_TTL)
     }
 
     async fn report<K: HasCrdRevision>(&self, client: &Client, object: &DeserializeGuard<K>) -> Action {
         let (crd, kind, now) = (K::crd_name(), K::kind(&()), Instant::now());
         let message = format!(
-            "the CRD {crd} is older than this operator ({}), and hides the fields that it does not know. The operator \
-             changes no {kind}, nor its status or objects, until you upgrade the chart chatroom-operator-crds or apply \
-             manifests/crds. Do not edit or scale a {kind} before: that removes the hidden fields",
+            "the CRD {crd} is older than this operator ({}) and hides the fields that it does not define. The operator \
+             will not change any {kind}, its status or its objects until you upgrade the Helm chart \
+             chatroom-operator-crds or apply manifests/crds. Until then, do not edit or scale a {kind}, because that \
+             deletes the hidden fields",
             env!("CARGO_PKG_VERSION")
         );
         let is_due = {
-            let mut findings = self.lock();
-            let finding = findings.entry(crd).or_insert_with(|| {
+            let mut detections = self.lock();
+            let detection = detections.entry(crd).or_insert_with(|| {
                 tracing::error!("{message}");
                 Detection { last_seen: now, last_event_at: BTreeMap::new() }
             });
-            finding.last_seen = now;
+            detection.last_seen = now;
             let key = room_key(object);
-            let is_due = finding
+            let is_due = detection
                 .last_event_at
                 .get(&key)
                 .is_none_or(|at| now.duration_since(*at) >= EVENT_REPEAT_INTERVAL);
             if is_due {
-                finding.last_event_at.insert(key, now);
+                detection.last_event_at.insert(key, now);
             }
             is_due
         };
@@ -144,8 +147,9 @@ pub async fn read_untyped<K: HasCrdRevision>(
     Ok(found.map_err(|source| Error::read(&K::kind(&()), &name, source))?.items.pop())
 }
 
-/// Checks with the API server whether the ChatRoom CRD is up to date. Used before writes, such as to
-/// `/scale`, that cannot include the CRD revision as a guard.
+/// Queries the API server and returns whether the ChatRoom CRD is up to date.
+///
+/// Call this before a write that an outdated CRD would not reject, such as a write to `/scale`.
 pub async fn is_current(client: &Client, room: &ChatRoom) -> Result<bool, Error> {
     let stored = read_untyped(client, &DeserializeGuard(Ok(room.clone()))).await?;
     Ok(stored.is_some_and(|stored| !stored.data["status"][CRD_REVISIONS][ChatRoom::revision()].is_null()))
@@ -153,7 +157,7 @@ pub async fn is_current(client: &Client, room: &ChatRoom) -> Result<bool, Error>
 
 impl Collector for OutdatedCrds {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let help = "1 while the operator changes no object of a CRD, because the CRD is older than itself";
+        let help = "1 if a CRD is older than the operator, which then does not modify its objects";
         let mut family =
             encoder.encode_descriptor("chatroom_operator_crd_outdated", help, None, MetricType::Gauge)?;
         for crd in [ChatRoom::crd_name(), ChatExperiment::crd_name()] {
@@ -173,22 +177,29 @@ mod tests {
     use super::*;
     use crate::{metrics::Metrics, observe::StoredRoom, testing::small_room};
 
-    /// State of the mock API server: the room that it serves, and the bodies of the writes that it has
-    /// received.
-    type Served = Arc<Mutex<(Value, Vec<String>)>>;
+    /// State of the mock API server.
+    #[derive(Default)]
+    struct ServerState {
+        /// The room that is returned for every read.
+        room: Value,
+        /// Bodies of the write requests received so far.
+        writes: Vec<String>,
+    }
 
-    async fn api_server(served: Served) -> Client {
+    type SharedState = Arc<Mutex<ServerState>>;
+
+    async fn api_server(served: SharedState) -> Client {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let answer = move |method: Method, body: String| {
+        let respond = move |method: Method, body: String| {
             let mut served = served.lock().unwrap();
             if method == Method::GET {
-                return std::future::ready(json!({"metadata": {}, "items": [served.0]}).to_string());
+                return std::future::ready(json!({"metadata": {}, "items": [served.room]}).to_string());
             }
-            served.1.push(body.clone());
+            served.writes.push(body.clone());
             std::future::ready(body)
         };
-        tokio::spawn(axum::serve(listener, Router::new().fallback(answer)).into_future());
+        tokio::spawn(axum::serve(listener, Router::new().fallback(respond)).into_future());
         Client::try_from(Config::new(url.parse().unwrap())).unwrap()
     }
 
@@ -197,37 +208,37 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn room_is_reconciled_only_as_a_current_crd_shows_it() {
+    async fn room_is_reconciled_only_with_an_up_to_date_crd() {
         let pruned = json!(small_room());
-        let (mut whole, mut unreadable) = (pruned.clone(), pruned.clone());
-        whole["spec"]["backup"] = json!({"to": {"volume": {"claimName": "backups"}}});
-        whole["status"] = ChatRoom::status_with_revision(json!({}));
+        let (mut complete, mut unreadable) = (pruned.clone(), pruned.clone());
+        complete["spec"]["backup"] = json!({"to": {"volume": {"claimName": "backups"}}});
+        complete["status"] = ChatRoom::status_with_revision(json!({}));
         unreadable["spec"]["mode"] = json!({});
-        let served = Served::default();
+        let served = SharedState::default();
         let (client, metrics) = (api_server(Arc::clone(&served)).await, Metrics::new(Arc::default()));
         let crds = &metrics.outdated_crds;
         let is_reported = || metrics.text().contains(r#"crd_outdated{crd="chatrooms.chatroom.dev"} 1"#);
 
         // The cached room predates the CRD rollback, so the reconcile runs and its write is rejected.
-        served.lock().unwrap().0 = pruned.clone();
+        served.lock().unwrap().room = pruned.clone();
         let rejected = |_| async {
             let message =
                 "failed to create typed patch object: .status.crdRevisions: field not declared in schema";
             let status = Status { code: 500, message: message.into(), ..Status::default() };
             Err(Error::write("status of ChatRoom", "lounge", kube::Error::Api(Box::new(status))))
         };
-        crds.reconcile_if_current(&client, stored(&whole), rejected).await.unwrap();
-        for cached in [&whole, &pruned, &unreadable] {
+        crds.reconcile_if_current(&client, stored(&complete), rejected).await.unwrap();
+        for cached in [&complete, &pruned, &unreadable] {
             let reconcile = |_| async { Err(Error::Bug("it was reconciled".into())) };
             crds.reconcile_if_current(&client, stored(cached), reconcile).await.unwrap();
         }
         assert!(is_reported());
         assert!(!crate::apply::write_scale(&client, &metrics, &small_room(), 2).await.unwrap());
-        let writes = served.lock().unwrap().1.clone();
+        let writes = served.lock().unwrap().writes.clone();
         assert!(writes.len() == 1 && writes[0].contains("CrdOutdated"), "{writes:?}");
 
         // The cached room predates the CRD upgrade, so it must be read again.
-        served.lock().unwrap().0 = whole;
+        served.lock().unwrap().room = complete;
         let reconcile = |room: Arc<StoredRoom>| async move {
             assert!(room.0.as_ref().unwrap().spec.backup.is_some());
             Ok(Action::await_change())

@@ -11,12 +11,13 @@ use crate::{
     reason::{ReasonAndMessage, kubectl_command},
 };
 
-/// Time after the end of its termination grace period at which a pod is considered lost. A healthy kubelet
+/// Time after the end of its grace period at which a terminating pod is considered lost. A healthy kubelet
 /// removes the pod well before that.
 const LOST_POD_TIMEOUT: SignedDuration = SignedDuration::from_secs(20);
 
-/// Reason reported for every phase of a crash loop: the container has exited, is waiting to restart, or is
-/// running again.
+/// Condition reason for a pod whose container is in a crash loop.
+///
+/// The same reason is used whether the container has exited, is waiting to restart, or is running again.
 const CRASHED: &str = "Crashed";
 
 pub const UNSCHEDULABLE: &str = "Unschedulable";
@@ -53,14 +54,15 @@ pub fn ready_since(pod: &Pod) -> Option<Timestamp> {
     ready.last_transition_time.as_ref().map(|time| time.0)
 }
 
-/// Returns whether the pod is not ready and the kubelet has not reported all containers as ready. A
-/// previously ready pod whose Kubernetes node is gone is neither starting nor ready.
+/// Returns whether the pod is still starting: neither the pod nor all of its containers are ready.
+///
+/// Returns `false` for a pod that became unready because its Kubernetes node is gone.
 pub fn is_starting(pod: &Pod) -> bool {
     !is_ready(pod) && condition(pod, "ContainersReady").is_none_or(|condition| condition.status != "True")
 }
 
-/// Returns whether the pod is scheduled but none of its containers has started. This suggests that a volume
-/// cannot be mounted, for example because a Secret is missing.
+/// Returns whether the pod appears to be waiting for a volume, such as a missing Secret. That is assumed if
+/// the pod is scheduled but none of its containers has started.
 pub fn waits_for_volumes(pod: &Pod) -> bool {
     let started = |status: &ContainerStatus| {
         let waiting = status.state.as_ref().and_then(|state| state.waiting.as_ref());
@@ -76,8 +78,9 @@ pub fn waits_for_volumes(pod: &Pod) -> bool {
 /// Returns the most recent exit code of the first container that has terminated or been restarted.
 pub fn exit_code(pod: &Pod) -> Option<i32> {
     containers(pod).find_map(|status| {
-        let now = status.state.as_ref().and_then(|state| state.terminated.as_ref());
-        let ended = now.or_else(|| status.last_state.as_ref().and_then(|state| state.terminated.as_ref()))?;
+        let current = status.state.as_ref().and_then(|state| state.terminated.as_ref());
+        let ended =
+            current.or_else(|| status.last_state.as_ref().and_then(|state| state.terminated.as_ref()))?;
         Some(ended.exit_code)
     })
 }
@@ -95,8 +98,9 @@ pub fn is_in_first_run(pod: &Pod) -> bool {
         && containers(pod).any(|status| status.name == names::NODE_CONTAINER && runs(status))
 }
 
-/// Returns the time at which a terminating pod is considered lost along with its Kubernetes node: shortly
-/// after its grace period ends. Returns `None` if the pod is not terminating.
+/// Returns the time at which a terminating pod is considered lost, or `None` if the pod is not terminating.
+///
+/// A pod that still exists shortly after its grace period is assumed to be on a failed Kubernetes node.
 pub fn lost_at(pod: &Pod) -> Option<Timestamp> {
     pod.metadata.deletion_timestamp.as_ref().map(|end| end.0 + LOST_POD_TIMEOUT)
 }
@@ -105,8 +109,10 @@ pub fn is_lost(pod: &Pod, now: Timestamp) -> bool {
     lost_at(pod).is_some_and(|at| at <= now)
 }
 
-/// Returns the time at which the pod of a dead Raft member should be replaced: `replace_after` after its
-/// deletion was requested or it became unschedulable. Returns `None` if neither has happened.
+/// Returns the time at which an unavailable pod should be replaced.
+///
+/// This is `replace_after` after the pod's deletion was requested or the pod became unschedulable. Returns
+/// `None` if neither has happened.
 pub fn replacement_due_at(pod: &Pod, replace_after: SignedDuration) -> Option<Timestamp> {
     let deletion_requested = pod.metadata.deletion_timestamp.as_ref().map(|end| {
         end.0 - SignedDuration::from_secs(pod.metadata.deletion_grace_period_seconds.unwrap_or_default())
@@ -148,7 +154,7 @@ pub fn container_problem(pod: &Pod) -> Option<Problem> {
                     format!(
                         "pod {name} cannot pull image {}: {} ({reason}: {detail})",
                         image(status),
-                        image_remedy(status, detail)
+                        image_pull_advice(status, detail)
                     ),
                     false,
                 ),
@@ -156,7 +162,7 @@ pub fn container_problem(pod: &Pod) -> Option<Problem> {
                     format!(
                         "pod {name} cannot pull image {}: {} ({reason}: {detail})",
                         image(status),
-                        image_remedy(status, detail)
+                        image_pull_advice(status, detail)
                     ),
                     true,
                 ),
@@ -178,8 +184,9 @@ pub fn container_problem(pod: &Pod) -> Option<Problem> {
 /// Maximum time that a pod may take to become ready, after its creation or after losing readiness.
 const READY_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
-/// Returns the time at which an unready pod is considered failed, or `None` if the pod is ready. There is no
-/// waiting period if a container is known to be stuck.
+/// Returns the time at which an unready pod is considered failed, or `None` if the pod is ready.
+///
+/// A pod whose container cannot start is considered failed as soon as it is unready.
 pub fn ready_deadline(pod: &Pod) -> Option<Timestamp> {
     if is_ready(pod) {
         return None;
@@ -198,21 +205,22 @@ pub fn is_past_ready_deadline(pod: &Pod, now: Timestamp) -> bool {
 }
 
 /// Returns advice for fixing an image pull failure. `detail` is the registry's error message.
-fn image_remedy(status: &ContainerStatus, detail: &str) -> &'static str {
+fn image_pull_advice(status: &ContainerStatus, detail: &str) -> &'static str {
     const AUTH_ERROR_KEYWORDS: [&str; 6] = ["401", "403", "authentic", "authoriz", "credentials", "denied"];
     let detail = detail.to_ascii_lowercase();
     if AUTH_ERROR_KEYWORDS.iter().any(|word| detail.contains(word)) {
-        "its registry wants a login: name a Secret with one in spec.podTemplate.spec.imagePullSecrets"
+        "the registry requires authentication; add a pull Secret to spec.podTemplate.spec.imagePullSecrets"
     } else if status.name == names::STORE_CONTAINER {
-        "start the operator with a --store-image (chart value storeImage) that exists"
+        "set the operator's --store-image (chart value storeImage) to an existing image"
     } else if status.name == names::NODE_CONTAINER {
-        "set spec.node.image to one that exists"
+        "set spec.node.image to an existing image"
     } else {
-        "correct it where the container comes from: spec.podTemplate, or a policy or service mesh of the cluster"
+        "correct the image in spec.podTemplate, or in the admission policy or service mesh that injects the container"
     }
 }
 
-/// Returns a crash problem if the previous run of a restarted container exited with a non-zero code.
+/// Returns a problem that describes the previous run of a restarted container, if that run exited with a
+/// non-zero code.
 pub fn previous_crash(pod: &Pod) -> Option<Problem> {
     containers(pod).find_map(|status| {
         let ended = status.last_state.as_ref()?.terminated.as_ref()?;
@@ -230,7 +238,7 @@ pub fn problem(pod: &Pod) -> Option<Problem> {
     // Other reasons, such as `SchedulerError`, affect a single attempt, which the scheduler retries
     // immediately.
     (scheduled.status == "False" && scheduled.reason.as_deref() == Some(UNSCHEDULABLE)).then(|| {
-        let why = scheduled.message.as_deref().unwrap_or("the scheduler gives no reason");
+        let why = scheduled.message.as_deref().unwrap_or("the scheduler reported no reason");
         Problem::temporary(UNSCHEDULABLE, format!("pod {name} cannot be scheduled: {why}"))
     })
 }
@@ -238,8 +246,8 @@ pub fn problem(pod: &Pod) -> Option<Problem> {
 /// Describes the last exit of a crashing container and suggests what to do about it.
 fn crash_message(pod: &Pod, status: &ContainerStatus) -> String {
     let (pod, namespace) = (pod.name_any(), pod.namespace().unwrap_or_default());
-    let is_own = [names::NODE_CONTAINER, names::STORE_CONTAINER].contains(&status.name.as_str());
-    let (who, logs) = if is_own {
+    let is_main_container = [names::NODE_CONTAINER, names::STORE_CONTAINER].contains(&status.name.as_str());
+    let (subject, logs) = if is_main_container {
         (format!("pod {pod}"), kubectl_command(&namespace, &format!("logs {pod} --previous")))
     } else {
         let container = &status.name;
@@ -251,7 +259,7 @@ fn crash_message(pod: &Pod, status: &ContainerStatus) -> String {
     let last = status.state.as_ref().and_then(|state| state.terminated.as_ref());
     let ended = last.or_else(|| status.last_state.as_ref().and_then(|state| state.terminated.as_ref()));
     let Some(ended) = ended else {
-        return format!("{who} keeps crashing: see {logs}");
+        return format!("{subject} keeps crashing: see {logs}");
     };
     let why = ended.reason.as_deref().unwrap_or("Error");
     let text = ended.message.as_deref().map(last_line).unwrap_or_default();
@@ -262,7 +270,7 @@ fn crash_message(pod: &Pod, status: &ContainerStatus) -> String {
         }
         _ => format!("see {logs}"),
     };
-    format!("{who} exited with code {} ({why}){text}; {remedy}", ended.exit_code)
+    format!("{subject} exited with code {} ({why}){text}; {remedy}", ended.exit_code)
 }
 
 fn last_line(text: &str) -> String {
@@ -291,7 +299,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn problem_of_a_foreign_sidecar_names_the_container() {
+    fn problem_of_an_injected_sidecar_names_the_container() {
         let pod = |state: serde_json::Value| -> Pod {
             serde_json::from_value(json!({
                 "metadata": {"name": "lounge-0", "namespace": "default"},

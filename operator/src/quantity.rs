@@ -36,6 +36,8 @@ pub fn are_equal(a: &str, b: &str) -> bool {
     a == b || matches!((parse_milli(a), parse_milli(b)), (Some(a), Some(b)) if a == b)
 }
 
+/// Returns the multiplier of a quantity suffix as `(numerator, denominator)`, or `None` if the suffix is
+/// invalid.
 fn suffix_multiplier(suffix: &str) -> Option<(i128, i128)> {
     Some(match suffix {
         "" => (1, 1),

@@ -21,10 +21,10 @@ use crate::{
 /// pending or was never requested.
 pub fn result(chat_room: &ChatRoom, observed: &Observed) -> Option<RestoreResult> {
     if let Some(recorded) = chat_room.status.as_ref().and_then(|status| status.restore.clone()) {
-        let has_sent =
+        let has_sent_history =
             |run: &JobRun| RestoreStage::from_job(&run.job) == RestoreStage::History && run.has_succeeded();
         let history_pending =
-            recorded.history_pending && !observed.backups.restore.as_ref().is_some_and(has_sent);
+            recorded.history_pending && !observed.backups.restore.as_ref().is_some_and(has_sent_history);
         return Some(RestoreResult { history_pending, ..recorded });
     }
     let spec = chat_room.spec.restore.as_ref()?;
@@ -53,10 +53,10 @@ pub fn result(chat_room: &ChatRoom, observed: &Observed) -> Option<RestoreResult
     }
 }
 
-/// Returns the restore settings for the Job that sends the history to the running chat nodes, or `None` if no
-/// history is pending.
+/// Returns the settings for the second restore Job, which sends the message history to the running chat
+/// nodes. Returns `None` if there is no history left to restore.
 ///
-/// The backup is pinned by name, because the backup location may contain a newer backup by now.
+/// The settings name the backup that the first Job restored, because a newer backup may exist by now.
 pub fn pending_history_restore(chat_room: &ChatRoom, observed: &Observed) -> Option<Restore> {
     // The first Job must be kept until its result is recorded in the status.
     chat_room.status.as_ref()?.restore.as_ref()?;
@@ -70,15 +70,15 @@ pub fn is_pending(chat_room: &ChatRoom) -> bool {
         && chat_room
             .status
             .as_ref()
-            .is_none_or(|status| status.restore.as_ref().is_none_or(|it| it.history_pending))
+            .is_none_or(|status| status.restore.as_ref().is_none_or(|result| result.history_pending))
 }
 
 /// Returns whether the room has ever had chat nodes.
 ///
-/// Existing data in a shared store, or on the first volume if there is no other, is not considered here: the
-/// restore Job checks for that itself.
+/// Data in a shared store or on the first pod's PVC does not count, because the restore Job checks for that
+/// data itself.
 fn has_had_nodes(chat_room: &ChatRoom, observed: &Observed) -> bool {
-    let first = names::claim(&names::pod(&chat_room.name_any(), 0));
+    let first_claim = names::claim(&names::pod(&chat_room.name_any(), 0));
     let mut claims =
         observed.claims.iter().filter(|claim| !is_pending_deletion(claim, chat_room.uid().as_deref()));
     observed.objects.stateful_set.is_some()
@@ -87,7 +87,7 @@ fn has_had_nodes(chat_room: &ChatRoom, observed: &Observed) -> bool {
             .status
             .as_ref()
             .is_some_and(|status| status.feature_level.is_some() || status.cluster.is_some())
-        || claims.any(|claim| claim.name_any() != first)
+        || claims.any(|claim| claim.name_any() != first_claim)
 }
 
 /// Returns whether a PVC is being deleted, or will be garbage-collected because it is owned by an earlier

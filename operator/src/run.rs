@@ -27,7 +27,7 @@ use crate::{
     watch_scope::WatchScope,
 };
 
-/// Process-wide state shared by all watch scopes of the operator.
+/// State shared by all controllers in the operator process.
 pub struct Operator {
     pub client: Client,
     pub lease_client: Client,
@@ -66,13 +66,13 @@ async fn run_scopes(
     let mut interrupt = signal(SignalKind::interrupt())?;
     let shutdown = async move {
         tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
-        tracing::info!("received a signal to stop");
+        tracing::info!("received a termination signal; shutting down");
     }
     .boxed()
     .shared();
-    let mut config = Config::infer()
-        .await
-        .context("no configuration for a Kubernetes API server: set KUBECONFIG, or run in a pod")?;
+    let mut config = Config::infer().await.context(
+        "cannot load the Kubernetes client configuration: set KUBECONFIG, or run the operator in a pod",
+    )?;
     // An idle watch is closed after 290 s, so a longer silence means that the connection to the API server is
     // dead.
     config.read_timeout = Some(Duration::from_secs(295));
@@ -91,8 +91,8 @@ async fn run_scopes(
     Ok(())
 }
 
-/// Manages the rooms of one watch scope whenever this operator holds the scope's Lease, until `shutdown`
-/// resolves. A failure in one scope does not affect other scopes.
+/// Runs leader election and the controllers for one watch scope (a namespace or the whole cluster) until
+/// `shutdown` resolves. A failure in one scope does not affect other scopes.
 async fn manage_scope(
     operator: Arc<Operator>,
     scope: WatchScope,
@@ -137,7 +137,7 @@ async fn wait_for_crd(client: &Client, scope: &WatchScope, health: &Health) {
         let why = match rooms.list_metadata(&ListParams::default().limit(1)).await {
             Ok(found) => return tracing::debug!(first = ?found.items.first().map(ResourceExt::name_any), "the CRD is installed"),
             Err(kube::Error::Api(status)) if status.code == 404 => {
-                "the CRD chatrooms.chatroom.dev is not installed: install chart chatroom-operator-crds, or `kubectl apply -f manifests/crds`".into()
+                "the CRD chatrooms.chatroom.dev is not installed: install chart chatroom-operator-crds, or run `kubectl apply -f manifests/crds`".into()
             }
             Err(error) => scope.describe_failure("ChatRooms cannot be listed", &error),
         };
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_api_server_that_never_answers_is_asked_again() {
+    async fn request_to_an_unresponsive_api_server_is_retried() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("bound"));
         let server = async {
@@ -165,11 +165,11 @@ mod tests {
             let (mut stream, _) = listener.accept().await.expect("another one");
             let _ = stream.read(&mut [0; 4096]).await;
             let body = r#"{"kind":"PartialObjectMetadataList","apiVersion":"meta.k8s.io/v1","metadata":{},"items":[]}"#;
-            let answer = format!(
+            let response = format!(
                 "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
                 body.len()
             );
-            stream.write_all(answer.as_bytes()).await.expect("sent");
+            stream.write_all(response.as_bytes()).await.expect("sent");
             std::future::pending::<()>().await;
         };
         let client = lease::lease_client(&Config::new(url.parse().expect("a URL"))).expect("a client");
@@ -177,7 +177,7 @@ mod tests {
         tokio::select! {
             () = wait_for_crd(&client, &WatchScope::AllNamespaces, &health) => {}
             () = server => {}
-            () = tokio::time::sleep(Duration::from_secs(30)) => panic!("it still waits for the first answer"),
+            () = tokio::time::sleep(Duration::from_secs(30)) => panic!("the first request did not time out"),
         }
     }
 }

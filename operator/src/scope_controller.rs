@@ -117,7 +117,7 @@ where
         Err(controller::Error::ReconcilerFailed(error, room)) => {
             tracing::warn!(%room, %error, "the reconcile failed and will be retried");
         }
-        Err(error) => tracing::warn!(%error, "a watch failed and is restarted"),
+        Err(error) => tracing::warn!(%error, "a watch failed and will be restarted"),
     }
 }
 
@@ -140,22 +140,23 @@ async fn cluster_assigns_users(client: &Client, options: &RunOptions) -> bool {
             Ok(found) => return found.groups.iter().any(|group| group.name == names::OPENSHIFT_GROUP),
             // OpenShift lets every user list API groups, so this must be a different, more restricted
             // cluster.
-            Err(kube::Error::Api(refused)) if matches!(refused.code, 401 | 403) => {
+            Err(kube::Error::Api(status)) if matches!(status.code, 401 | 403) => {
                 tracing::info!(
-                    why = refused.message,
-                    "cannot list the API groups of the cluster; pods choose their users"
+                    why = status.message,
+                    "not allowed to list the cluster's API groups; assuming that the cluster does not assign user IDs to pods"
                 );
                 return false;
             }
-            Err(error) => tracing::warn!(%error, "cannot list the API groups of the cluster"),
+            Err(error) => tracing::warn!(%error, "failed to list the cluster's API groups; retrying"),
         }
         tokio::time::sleep(backoff::API_SERVER.delay(failures)).await;
         failures = failures.saturating_add(1);
     }
 }
 
-/// Loads or creates the master key from which the control ports' TLS keys are derived. Retries until it
-/// succeeds, and reports each failure through the readiness probe.
+/// Loads or creates the master key from which the operator derives its TLS keys.
+///
+/// Retries until it succeeds, and reports each failure through the readiness probe.
 async fn load_master_key(
     client: &Client,
     options: &RunOptions,

@@ -10,8 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Requeue delay per waiting room. A waiting room's delay is this value multiplied by the number of waiting
-/// rooms.
+/// Requeue delay per room in the queue. A longer queue is polled less often.
 const REQUEUE_PER_ROOM: Duration = Duration::from_secs(2);
 const REQUEUE_RANGE: std::ops::RangeInclusive<Duration> = Duration::from_secs(4)..=Duration::from_secs(60);
 
@@ -35,7 +34,7 @@ struct QueueState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RolloutWait {
     pub reason: String,
-    /// Delay after which the room should request the rollout slot again.
+    /// Delay after which the room should check the queue again.
     pub requeue: Duration,
 }
 
@@ -44,42 +43,43 @@ impl UpgradeQueue {
         Self { pause, state: Mutex::default() }
     }
 
-    /// Requests the single rollout slot for `room`. Returns `None` if the room may roll out, or the reason
-    /// why it must wait.
+    /// Requests permission for `room` to start its rollout. Returns `None` if the room may start, or the
+    /// reason why it must wait.
     ///
     /// `exists` returns whether a room still exists, and is used to drop deleted rooms from the queue.
     pub fn request(&self, room: &str, now: Instant, exists: impl Fn(&str) -> bool) -> Option<RolloutWait> {
-        let mut turns = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let turns = &mut *turns;
-        turns.current.take_if(|current| !exists(current.as_str()));
-        turns.waiting.retain(|room| exists(room.as_str()));
-        let reason = match &turns.current {
+        let mut guard = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = &mut *guard;
+        state.current.take_if(|current| !exists(current.as_str()));
+        state.waiting.retain(|room| exists(room.as_str()));
+        let reason = match &state.current {
             Some(other) if other != room => {
-                format!("the operator was upgraded and updates room {other} first")
+                format!("the operator was upgraded and rolls out one room at a time; room {other} goes first")
             }
-            None if turns.next_at.is_some_and(|next_at| now < next_at) => {
-                "the operator was upgraded and pauses before it updates the next room".into()
+            None if state.next_at.is_some_and(|next_at| now < next_at) => {
+                "the operator was upgraded and pauses between the rollouts of two rooms (--rollout-pause)"
+                    .into()
             }
             _ => {
-                turns.current = Some(room.to_owned());
-                turns.waiting.remove(room);
+                state.current = Some(room.to_owned());
+                state.waiting.remove(room);
                 return None;
             }
         };
-        turns.waiting.insert(room.to_owned());
-        let waiting = u32::try_from(turns.waiting.len()).unwrap_or(u32::MAX);
-        let requeue =
+        state.waiting.insert(room.to_owned());
+        let waiting = u32::try_from(state.waiting.len()).unwrap_or(u32::MAX);
+        let delay =
             REQUEUE_PER_ROOM.saturating_mul(waiting).clamp(*REQUEUE_RANGE.start(), *REQUEUE_RANGE.end());
-        Some(RolloutWait { reason, requeue })
+        Some(RolloutWait { reason, requeue: delay })
     }
 
-    /// Removes a room from the queue because it has no pending rollout. If the room held the rollout slot,
-    /// releases the slot and starts the pause before the next room.
+    /// Removes a room from the queue once it has no pending rollout. If the room was rolling out, starts the
+    /// pause before the next room.
     pub fn finish(&self, room: &str, now: Instant) {
-        let mut turns = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        turns.waiting.remove(room);
-        if turns.current.take_if(|current| current == room).is_some() {
-            turns.next_at = Some(now + self.pause);
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.waiting.remove(room);
+        if state.current.take_if(|current| current == room).is_some() {
+            state.next_at = Some(now + self.pause);
         }
     }
 }
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rooms_take_turns_with_a_pause() {
+    fn rooms_roll_out_one_at_a_time_with_a_pause() {
         let upgrades = UpgradeQueue::new(Duration::from_secs(10));
         let start = Instant::now();
         let request = |room: &str, seconds| {
@@ -97,17 +97,17 @@ mod tests {
             wait.map(|wait| wait.reason)
         };
         assert_eq!(request("a/one", 0), None);
-        assert!(request("a/two", 0).unwrap().contains("updates room a/one first"));
-        assert_eq!(request("a/one", 1), None, "it keeps its turn");
+        assert!(request("a/two", 0).unwrap().contains("room a/one goes first"));
+        assert_eq!(request("a/one", 1), None, "the room keeps the rollout slot");
         upgrades.finish("a/two", start);
-        assert!(request("a/two", 2).is_some(), "another room cannot end the turn");
+        assert!(request("a/two", 2).is_some(), "another room cannot release the rollout slot");
         upgrades.finish("a/one", start + Duration::from_secs(3));
         assert!(request("a/two", 4).unwrap().contains("pauses"));
         assert_eq!(request("a/two", 13), None);
     }
 
     #[test]
-    fn deleted_room_loses_its_turn() {
+    fn deleted_room_releases_the_rollout_slot() {
         let upgrades = UpgradeQueue::new(Duration::ZERO);
         assert_eq!(upgrades.request("a/one", Instant::now(), |_| true), None);
         assert_eq!(upgrades.request("a/two", Instant::now(), |room| room != "a/one"), None);

@@ -45,8 +45,7 @@ pub struct Defaults {
     pub node_image: Option<String>,
     /// Container image of the Valkey servers that the operator runs as managed stores.
     pub store_image: String,
-    /// Default cap on the feature level (log format version), used by rooms that do not set
-    /// `spec.node.featureLevel`.
+    /// Default upper limit on the log format version, for rooms that do not set `spec.node.featureLevel`.
     pub feature_level: Option<u16>,
     /// Names of the image pull Secrets that are added to the pods of every room.
     pub image_pull_secrets: Vec<String>,
@@ -69,8 +68,10 @@ pub struct Room {
     pub name: String,
     pub namespace: String,
     pub owner: OwnerReference,
-    /// The room's UID, or the identity inherited from an earlier room that this room took over. The room's
-    /// certificates and its log in a shared store are tied to this value.
+    /// Stable ID of the room, to which its certificates and stored data are tied.
+    ///
+    /// This is the room's UID, unless the room took over the data of an earlier room and inherited that
+    /// room's ID.
     pub identity: String,
     pub generation: i64,
     /// Whether `status.observedGeneration` has caught up with the current generation of the spec.
@@ -80,7 +81,7 @@ pub struct Room {
     pub paused: bool,
     pub hibernated: bool,
     pub image: String,
-    /// Whether the room keeps its currently deployed image, because the operator's default image is too old
+    /// Whether `image` is the currently deployed image, kept because the operator's default image is too old
     /// to read the room's log.
     pub keeps_newer_image: bool,
     pub image_pull_policy: Option<&'static str>,
@@ -93,11 +94,11 @@ pub struct Room {
     pub cluster_assigns_users: bool,
     /// Whether the nodes must also listen on IPv6.
     pub uses_ipv6: bool,
-    /// Contents of the nodes' configuration file. Its `revision` is unset and filled in later.
+    /// Contents of the chat nodes' configuration file. The `revision` field is filled in by a later stage.
     pub config: NodeConfig,
     /// Hash of the configuration, set as a pod template annotation. It changes when the nodes must restart.
     pub config_hash: String,
-    /// Value of the restart annotation from the latest user-requested restart, if any.
+    /// Value of the `restarted-at` annotation with which a user last requested a restart, if any.
     pub restarted_at: Option<String>,
     /// Whether the restart request in `restarted_at` has yet to be written to the pod template.
     pub is_restart_pending: bool,
@@ -114,14 +115,14 @@ pub struct Room {
     pub network_policy: api::NetworkPolicy,
     pub operator_namespace: Option<String>,
     pub backup: Option<Backup>,
-    /// Serialized record of the room's data, which is stored outside the status to detect data loss. See
-    /// [`data_record::desired_annotation`].
+    /// Serialized copy of `status.data` and `status.dataLoss`, kept in a ConfigMap annotation to detect data
+    /// loss. See [`data_record::desired_annotation`].
     pub data_record: Option<String>,
     /// Name of the Job that took the backup in `status.lastBackup`.
     pub last_backup_job: Option<String>,
     /// Restore that must complete before the nodes start, if any.
     pub pending_restore: Option<api::Restore>,
-    /// Restore whose message history has yet to be sent to the running nodes, if any.
+    /// Restore of the message history that must still run after the chat nodes have started, if any.
     pub pending_history_restore: Option<api::Restore>,
     /// Whether the outcome of `spec.restore` has yet to be recorded in the status.
     pub is_restore_unrecorded: bool,
@@ -134,7 +135,7 @@ pub struct Room {
 pub struct ClientPorts {
     pub irc: Option<u16>,
     pub ircs: Option<u16>,
-    /// Plaintext port for the web client and WebSocket connections.
+    /// Port for the web client and WebSocket connections without TLS.
     pub web: Option<u16>,
     pub webs: Option<u16>,
 }
@@ -172,8 +173,8 @@ impl ClientPorts {
     }
 }
 
-/// Names of the Secrets with the server certificates of the client-facing TLS listeners. Only the nodes read
-/// them, not the operator.
+/// Names of the Secrets with the TLS certificates that chat nodes present to clients. The operator does not
+/// read these Secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCertificates {
     pub ircs: Option<String>,
@@ -229,30 +230,36 @@ pub struct ManagedStore {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Stateful {
     pub volume: Volume,
-    /// Number of simultaneous node failures to tolerate (f), as written to the nodes' configuration.
+    /// Number of simultaneous node failures to tolerate, as written to the chat nodes' configuration.
     pub tolerate: u16,
-    /// Number of tolerated node failures requested in the spec. It differs from `tolerate` while the log's
-    /// feature level is too low to change the value.
+    /// Number of simultaneous node failures to tolerate, as requested in the spec.
+    ///
+    /// It differs from `effective_tolerance` while the room's log format is too old to support changing the
+    /// value.
     pub declared_tolerance: u16,
     /// How long a node may be unavailable before it is replaced.
     pub replace_after: SignedDuration,
-    /// Number of channel shards.
+    /// Number of Raft groups across which the chat channels are partitioned.
     pub shards: u16,
     pub splits_history: bool,
     /// Raft cluster ID stored on the room's volumes, or `None` before bootstrap.
     pub cluster_id: Option<String>,
-    /// ID of the member that bootstraps the room, once it is recorded in the status.
+    /// ID of the Raft member chosen to bootstrap the cluster, or `None` if the status does not record one
+    /// yet.
     pub bootstrap_member: Option<String>,
     /// Creation time of the ChatRoom. PVCs older than this are left over from an earlier room of the same
     /// name.
     pub created_at: Option<Time>,
-    /// Unsafe recovery that an administrator has requested through an annotation, if any.
+    /// An administrator's request to force recovery from a single Raft member, if any. It is read from an
+    /// annotation.
     pub unsafe_recovery: Option<UnsafeRecoveryRequest>,
 }
 
 impl Stateful {
-    /// Reads the settings of a stateful room from its spec, status and annotations, which need no validation.
-    /// Returns `None` for a stateless room.
+    /// Reads the settings of a stateful room from its spec, status and annotations. Returns `None` for a
+    /// stateless room.
+    ///
+    /// These settings need no validation.
     pub fn from_chat_room(chat_room: &ChatRoom, observed: &Observed) -> Option<Self> {
         let api::Mode::Stateful(api::Stateful {
             shards,
@@ -327,7 +334,7 @@ impl std::fmt::Display for UserError {
             Self::SpecEntry { path, problem } => write!(f, "{path}: {problem}"),
             Self::NameTaken { object } => write!(
                 f,
-                "{object} exists and does not belong to this ChatRoom: delete it, or give the room another name"
+                "{object} exists and does not belong to this ChatRoom: delete that object, or give the ChatRoom a different name"
             ),
         }
     }
@@ -361,7 +368,8 @@ pub fn validate(
         paused,
         hibernated,
     } = &chat_room.spec;
-    let (image, keeps_newer_image) = resolve_image(chat_room, observed, defaults, &mut errors);
+    let ResolvedImage { image, keeps_newer_image } =
+        resolve_image(chat_room, observed, defaults, &mut errors);
     let name = chat_room.metadata.name.clone().unwrap_or_default();
     let namespace = chat_room.metadata.namespace.clone().unwrap_or_default();
     let identity = observed.identity.as_deref().or(chat_room.metadata.uid.as_deref()).unwrap_or_default();
@@ -392,7 +400,7 @@ pub fn validate(
     if !errors.0.is_empty() {
         return Err(errors.0);
     }
-    let shape = room_mode(mode, stateful, &name, identity, defaults);
+    let mode = room_mode(mode, stateful, &name, identity, defaults);
     let authority = defaults.master_key.authority(&namespace, identity);
     let generation = chat_room.metadata.generation.unwrap_or_default();
     let status = chat_room.status.as_ref();
@@ -423,7 +431,7 @@ pub fn validate(
         restarted_at: new_restart.or_else(|| restarts::applied_request(observed)),
         config,
         stop_delay_seconds,
-        mode: shape,
+        mode,
         ports: ClientPorts::from_listeners(listeners),
         certificates: ClientCertificates::from_listeners(listeners),
         accounts_secret: chat.accounts.secret_name.clone(),
@@ -442,7 +450,7 @@ pub fn validate(
 }
 
 impl Room {
-    /// Returns whether a backup or restore pod needs to connect to the nodes' control ports.
+    /// Returns whether backup or restore pods need network access to the chat nodes.
     pub fn has_backup_clients(&self) -> bool {
         self.backup.is_some() || self.pending_history_restore.is_some()
     }
@@ -472,11 +480,11 @@ impl Room {
     }
 }
 
-/// Returns an error for each StatefulSet or Deployment that has the room's workload name but is not owned by
-/// the room.
+/// Returns an error if the room's StatefulSet or Deployment name is taken by an object that the room does not
+/// own.
 ///
-/// The pods of that workload may use other objects with the same name, so this conflict blocks all writes.
-/// Other name conflicts block only the objects that depend on them.
+/// This conflict blocks all writes, because that object's pods may also use the other names that the room
+/// needs. Any other name conflict blocks only dependent objects.
 fn workload_name_conflicts(chat_room: &ChatRoom, observed: &Observed) -> Vec<UserError> {
     let (namespace, name) = (chat_room.namespace().unwrap_or_default(), chat_room.name_any());
     let workloads = [
@@ -487,23 +495,30 @@ fn workload_name_conflicts(chat_room: &ChatRoom, observed: &Observed) -> Vec<Use
     taken.map(|object| UserError::NameTaken { object }).collect()
 }
 
-/// Returns the image for the nodes, and whether it is a deployed image that is kept because the operator's
-/// default image is too old to read the log.
+/// The container image that is chosen for a room's chat nodes.
+struct ResolvedImage {
+    image: String,
+    /// Whether `image` is the currently deployed image, kept because the operator's default image is too old
+    /// to read the room's log.
+    keeps_newer_image: bool,
+}
+
+/// Chooses the container image for the chat nodes. Records an error if no image is configured.
 fn resolve_image(
     chat_room: &ChatRoom,
     observed: &Observed,
     defaults: &Defaults,
     errors: &mut Errors,
-) -> (String, bool) {
-    let chosen = &chat_room.spec.node.image;
-    let newer = version_skew::newer_image(chat_room, observed).filter(|_| chosen.is_none());
-    let keeps_newer = newer.is_some() && newer != defaults.node_image;
-    let image = chosen.clone().or(newer).or_else(|| defaults.node_image.clone());
+) -> ResolvedImage {
+    let requested = &chat_room.spec.node.image;
+    let newer = version_skew::newer_image(chat_room, observed).filter(|_| requested.is_none());
+    let keeps_newer_image = newer.is_some() && newer != defaults.node_image;
+    let image = requested.clone().or(newer).or_else(|| defaults.node_image.clone());
     if image.is_none() {
-        let problem = "set an image: this operator was started without --default-node-image";
+        let problem = "set an image, because this operator was started without --default-node-image";
         errors.add("spec.node.image", problem.to_owned());
     }
-    (image.unwrap_or_default(), keeps_newer)
+    ResolvedImage { image: image.unwrap_or_default(), keeps_newer_image }
 }
 
 fn room_mode(
@@ -555,8 +570,7 @@ impl Errors {
         })
     }
 
-    /// Parses a duration, and records an error unless it is between one second and `max`, the range that
-    /// nodes accept.
+    /// Parses a duration. Records an error if it is invalid, shorter than one second, or longer than `max`.
     fn parse_bounded_duration(&mut self, field: &'static str, text: &DurationText, max: Span) -> Span {
         let errors_before = self.0.len();
         let span = self.parse_duration(field, text);
@@ -564,9 +578,9 @@ impl Errors {
             return span;
         }
         if span > max {
-            self.add(field, format!("{span} is too long: write at most {max}"));
+            self.add(field, format!("{span} is too long: the maximum is {max}"));
         } else if span.as_secs() == 0 {
-            self.add(field, format!("{span} is too short: write at least 1s"));
+            self.add(field, format!("{span} is too short: the minimum is 1s"));
         }
         span
     }

@@ -40,8 +40,8 @@ impl WatchScope {
         match (self, error) {
             (Self::Namespace(namespace), kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {
                 format!(
-                    "namespace {namespace} does not exist, or the operator has no permission there: create the \
-                     namespace, then repeat the operator's `helm upgrade`, which grants the permission; or remove the \
+                    "namespace {namespace} does not exist, or the operator has no permissions in it. Create the \
+                     namespace and run `helm upgrade` for the operator again to grant them, or remove the \
                      namespace from watchNamespaces. {what}: {}",
                     status.message
                 )
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_cause_of_a_failed_connection_is_named_once() {
+    async fn cause_of_a_failed_connection_is_reported_once() {
         let closed = std::net::TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr());
         let url = format!("http://{}", closed.expect("a port")).parse().expect("a URL");
         let client = crate::lease::lease_client(&kube::Config::new(url)).expect("a client");
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn remedy_is_named_for_a_missing_or_forbidden_namespace_only() {
+    fn fix_is_suggested_only_for_a_missing_or_forbidden_namespace() {
         let describe = |scope: &WatchScope, code| {
             let status = Status { code, message: "no".into(), ..Status::default() };
             scope.describe_failure("ChatRooms cannot be listed", &kube::Error::Api(Box::new(status)))

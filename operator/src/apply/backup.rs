@@ -11,14 +11,14 @@ use super::{Purpose, Writer};
 use crate::{build::backup::BackupObjects, plan::backup::BackupPlan};
 
 impl Writer<'_> {
-    /// Applies the backup plan: deletes obsolete backup and restore objects, then writes the desired ones.
+    /// Deletes obsolete backup and restore objects, then writes the desired ones.
     ///
-    /// `backup_blocker` and `restore_blocker` each name a dependency of the backup or restore pods that could
-    /// not be written.
+    /// `backup_blocker` names an object that backup pods need but that could not be written.
+    /// `restore_blocker` does the same for restore pods.
     pub(super) async fn apply_backup_plan(
         &mut self,
         plan: BackupPlan,
-        found: &BackupObjects,
+        existing: &BackupObjects,
         backup_blocker: Option<&str>,
         restore_blocker: Option<&str>,
     ) {
@@ -52,8 +52,9 @@ impl Writer<'_> {
             self.delete::<Job>("Job", target, DeleteParams::foreground()).await;
         }
         let BackupObjects { cron_job, service, network_policy, restore_job, restore_claim } = write;
-        let policy = self.write(Purpose::Backup, network_policy, found.network_policy.as_deref(), None).await;
-        let service = self.write(Purpose::Backup, service, found.service.as_deref(), None).await;
+        let policy =
+            self.write(Purpose::Backup, network_policy, existing.network_policy.as_deref(), None).await;
+        let service = self.write(Purpose::Backup, service, existing.service.as_deref(), None).await;
         let claim = self.write(Purpose::Chat, restore_claim, None, None).await;
         self.write(
             Purpose::Chat,
@@ -64,8 +65,8 @@ impl Writer<'_> {
         .await;
         // An existing CronJob is never blocked: it starts pods regardless, and it must remain possible to
         // suspend it.
-        let needs =
-            backup_blocker.or(policy.missing()).or(service.missing()).filter(|_| found.cron_job.is_none());
-        self.write(Purpose::Backup, cron_job, found.cron_job.as_deref(), needs).await;
+        let cron_job_blocker =
+            backup_blocker.or(policy.missing()).or(service.missing()).filter(|_| existing.cron_job.is_none());
+        self.write(Purpose::Backup, cron_job, existing.cron_job.as_deref(), cron_job_blocker).await;
     }
 }

@@ -6,12 +6,17 @@ use super::Writer;
 use crate::{nodes::NodeRequest, plan::hibernation::HibernationNotice};
 
 impl Writer<'_> {
-    /// Notifies chat nodes that their room is about to hibernate. A node that misses the request, or is too
-    /// old to support it, shuts down as it would for a rollout.
+    /// Notifies chat nodes that their room is about to be scaled to zero for hibernation.
+    ///
+    /// A node that misses the request, or is too old to support it, shuts down as it would for a rollout.
     pub(super) async fn announce_hibernation(&self, notices: &[HibernationNotice]) {
         join_all(notices.iter().map(async |HibernationNotice { pod, uid, request }| {
             if let Err(error) = self.caches.node_monitor.request(uid, NodeRequest::Hibernate(request)).await {
-                tracing::info!(pod, error, "cannot tell a node that its room hibernates");
+                tracing::info!(
+                    pod,
+                    error,
+                    "failed to notify a chat node that its room is about to hibernate"
+                );
             }
         }))
         .await;

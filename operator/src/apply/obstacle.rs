@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::validate::UserError;
 
-/// An object that could not be written, with the cause and the affected functionality.
+/// A write of a Kubernetes object that failed or was skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
     /// Kind and name of the object, such as `Service lounge`.
@@ -13,17 +13,18 @@ pub struct Obstacle {
     pub cause: Cause,
 }
 
-/// The functionality of a room that depends on an object.
+/// What a room needs a Kubernetes object for. It determines the impact of a failed write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// The object is required to serve clients as specified.
+    /// The object is required to serve chat clients.
     Chat,
     Backup,
-    /// The object supports operations only, such as a PodDisruptionBudget or a pod annotation. Clients do not
-    /// notice if it is missing.
+    /// The object only supports cluster operations, as a PodDisruptionBudget does. Clients do not notice if
+    /// it is missing.
     Maintenance,
 }
 
+/// The reason why an object could not be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// The name is taken by an object that does not belong to the room.
@@ -32,7 +33,8 @@ pub enum Cause {
     Rejected(String),
     /// The write failed with this error, which may be transient.
     Failed(String),
-    /// The write was skipped because it is unsafe without the named dependency, which could not be written.
+    /// The write was skipped because a dependency could not be written. Contains the dependency's kind and
+    /// name.
     BlockedBy(String),
 }
 
@@ -42,8 +44,8 @@ impl fmt::Display for Obstacle {
         match &self.cause {
             Cause::NameTaken => UserError::NameTaken { object: object.clone() }.fmt(f),
             Cause::Rejected(message) => write!(f, "the API server rejected {object}: {message}"),
-            Cause::Failed(message) => write!(f, "{object} cannot be written at the moment: {message}"),
-            Cause::BlockedBy(other) => write!(f, "{object} waits for {other}"),
+            Cause::Failed(message) => write!(f, "{object} could not be written (will retry): {message}"),
+            Cause::BlockedBy(other) => write!(f, "{object} is blocked until {other} can be written"),
         }
     }
 }
@@ -54,7 +56,7 @@ pub(super) enum WriteResult {
     /// The object is already up to date, or is not needed.
     Unchanged,
     Changed,
-    /// The named object was not written, and its previous version still exists.
+    /// The object was not written, so its previous version still exists. Contains the object's kind and name.
     Outdated(String),
     Missing(String),
 }

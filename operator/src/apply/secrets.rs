@@ -9,7 +9,7 @@ use kube::{
 use super::{Purpose, Writer};
 use crate::{names, plan::CertificateWrite, validate::Room};
 
-/// The certificate Secrets that could not be applied, for the chat nodes and for the backup Jobs.
+/// The certificate Secrets that could not be written, by kind and name.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct MissingCertificates {
     pub(super) node_secret: Option<String>,
@@ -23,7 +23,7 @@ impl Writer<'_> {
         plan: Option<CertificateWrite>,
     ) -> MissingCertificates {
         let backup_secret_name = names::backup_secret(&room.name, &room.identity);
-        let part = |secret: &Secret| {
+        let purpose = |secret: &Secret| {
             if secret.name_any() == backup_secret_name { Purpose::Backup } else { Purpose::Chat }
         };
         let mut missing = MissingCertificates::default();
@@ -31,8 +31,8 @@ impl Writer<'_> {
             Some(CertificateWrite::Apply(secrets)) => {
                 let before = self.outcome.written.len();
                 for secret in &secrets {
-                    if !self.apply_secret(part(secret), secret).await {
-                        let is_backup_secret = part(secret) == Purpose::Backup;
+                    if !self.apply_secret(purpose(secret), secret).await {
+                        let is_backup_secret = purpose(secret) == Purpose::Backup;
                         let slot = if is_backup_secret {
                             &mut missing.backup_secret
                         } else {
@@ -50,7 +50,7 @@ impl Writer<'_> {
             // that already exists.
             Some(CertificateWrite::CreateMissing(secrets)) => {
                 for secret in &secrets {
-                    self.create_missing_secret(part(secret), secret).await;
+                    self.create_missing_secret(purpose(secret), secret).await;
                 }
             }
             None => {}
@@ -59,7 +59,7 @@ impl Writer<'_> {
     }
 
     /// Writes a Secret with server-side apply, and returns whether the API server accepted it.
-    async fn apply_secret(&mut self, part: Purpose, secret: &Secret) -> bool {
+    async fn apply_secret(&mut self, purpose: Purpose, secret: &Secret) -> bool {
         let name = secret.name_any();
         self.metrics.count_write("Secret");
         let params = PatchParams::apply(names::OPERATOR).force();
@@ -69,21 +69,21 @@ impl Writer<'_> {
                 true
             }
             Err(error) => {
-                self.record_failure(part, "Secret", &name, error);
+                self.record_failure(purpose, "Secret", &name, error);
                 false
             }
         }
     }
 
     /// Creates a Secret if it does not exist. An existing Secret with the same name is left unchanged.
-    pub(super) async fn create_missing_secret(&mut self, part: Purpose, secret: &Secret) {
+    pub(super) async fn create_missing_secret(&mut self, purpose: Purpose, secret: &Secret) {
         let name = secret.name_any();
         let params = PostParams { field_manager: Some(names::OPERATOR.into()), ..PostParams::default() };
         self.metrics.count_write("Secret");
         match self.api::<Secret>().create(&params, secret).await {
             Ok(_) => self.outcome.written.push(format!("Secret {name}")),
             Err(kube::Error::Api(status)) if status.code == 409 => {}
-            Err(error) => self.record_failure(part, "Secret", &name, error),
+            Err(error) => self.record_failure(purpose, "Secret", &name, error),
         }
     }
 

@@ -22,7 +22,7 @@ fn stateless() -> Value {
     json!({"stateless": {"store": {"managed": {}}}})
 }
 
-fn backed_up(mode: &Value) -> ApiServer {
+fn server_with_backup(mode: &Value) -> ApiServer {
     let backup = json!({"to": {"volume": {"claimName": "typo"}}, "schedule": "* * * * *"});
     ApiServer::with(&room(json!({"replicas": 1, "mode": mode, "backup": backup})))
 }
@@ -40,8 +40,8 @@ fn fail(server: &ApiServer, request: &str, code: u16) {
     server.store().failures.insert(request.into(), code);
 }
 
-/// Returns the test cases: a room mode, an object, and the objects that must not be created without that
-/// object.
+/// Returns test cases of the form `(room mode, object, dependents)`. The dependents must not be created
+/// without the object.
 fn dependencies() -> Vec<(Value, &'static str, Vec<&'static str>)> {
     vec![
         (stateful(), "poddisruptionbudgets/lounge", vec![]),
@@ -63,9 +63,9 @@ fn dependencies() -> Vec<(Value, &'static str, Vec<&'static str>)> {
 /// Returns the objects that are missing from `server`, compared with a room that was reconciled without
 /// failures.
 async fn missing(server: &ApiServer, mode: &Value) -> Vec<String> {
-    let whole = backed_up(mode);
-    whole.reconcile().await.unwrap();
-    let all: Vec<_> = whole.store().objects.keys().cloned().collect();
+    let healthy = server_with_backup(mode);
+    healthy.reconcile().await.unwrap();
+    let all: Vec<_> = healthy.store().objects.keys().cloned().collect();
     all.into_iter().filter(|key| server.get(key).is_none()).collect()
 }
 
@@ -75,9 +75,9 @@ fn sorted(mut keys: Vec<&str>) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn taken_name_stops_only_what_depends_on_it() {
+async fn name_conflict_blocks_only_dependent_objects() {
     for (mode, key, dependents) in dependencies() {
-        let server = backed_up(&mode);
+        let server = server_with_backup(&mode);
         let foreign = create_foreign_object(&server, key);
         server.reconcile().await.unwrap();
         assert_eq!(missing(&server, &mode).await, sorted(dependents), "{key}");
@@ -93,7 +93,7 @@ async fn taken_name_stops_only_what_depends_on_it() {
 }
 
 #[tokio::test]
-async fn failed_write_stops_only_what_depends_on_it() {
+async fn failed_write_blocks_only_dependent_objects() {
     let secrets = [
         (stateful(), "secrets/lounge-backup-roomuid", vec![CRON_JOB]),
         (stateful(), "secrets/lounge-control-roomuid", vec![NODES]),
@@ -102,7 +102,7 @@ async fn failed_write_stops_only_what_depends_on_it() {
         dependents.push(key);
         for (code, type_, reason) in [(403, STALLED, "RefusedByApiServer"), (500, RECONCILING, "WriteFailed")]
         {
-            let server = backed_up(&mode);
+            let server = server_with_backup(&mode);
             fail(&server, &format!("PATCH {key}"), code);
             assert_eq!(
                 server.reconcile().await.is_ok(),
@@ -121,16 +121,19 @@ async fn failed_write_stops_only_what_depends_on_it() {
 }
 
 #[tokio::test]
-async fn status_names_every_part_that_cannot_be_made() {
-    let server = backed_up(&stateful());
+async fn status_lists_every_object_that_cannot_be_written() {
+    let server = server_with_backup(&stateful());
     create_foreign_object(&server, CRON_JOB);
     fail(&server, "PATCH poddisruptionbudgets/lounge", 403);
     fail(&server, "PATCH networkpolicies/lounge", 422);
     server.reconcile().await.unwrap();
     let stalled = condition(&server.status(), STALLED);
-    for part in
-        ["CronJob default/lounge-backup", "PodDisruptionBudget", "NetworkPolicy", "StatefulSet lounge waits"]
-    {
+    for part in [
+        "CronJob default/lounge-backup",
+        "PodDisruptionBudget",
+        "NetworkPolicy",
+        "StatefulSet lounge is blocked",
+    ] {
         assert!(stalled.contains(part), "{part}: {stalled}");
     }
     let backed_up = condition(&server.status(), BACKED_UP);
@@ -138,7 +141,7 @@ async fn status_names_every_part_that_cannot_be_made() {
 }
 
 #[tokio::test]
-async fn name_that_the_room_does_not_need_may_be_taken() {
+async fn name_conflict_is_ignored_for_an_unneeded_object() {
     let spec = json!({"replicas": 1, "mode": stateful(), "networkPolicy": {"enabled": false}});
     let server = ApiServer::with(&room(spec));
     create_foreign_object(&server, "networkpolicies/lounge");
@@ -148,8 +151,8 @@ async fn name_that_the_room_does_not_need_may_be_taken() {
 }
 
 #[tokio::test]
-async fn nodes_are_not_rolled_onto_a_configuration_that_was_refused() {
-    let server = backed_up(&stateful());
+async fn nodes_are_not_rolled_if_the_config_map_is_rejected() {
+    let server = server_with_backup(&stateful());
     server.reconcile().await.unwrap();
     let before = server.get(NODES);
     fail(&server, "PATCH configmaps/lounge-config", 403);
@@ -162,15 +165,15 @@ async fn nodes_are_not_rolled_onto_a_configuration_that_was_refused() {
 }
 
 #[tokio::test]
-async fn stateful_set_is_deleted_only_if_it_can_be_made_again() {
+async fn stateful_set_is_deleted_only_if_it_can_be_recreated() {
     type Obstruct = fn(&ApiServer);
     let cases: [(Obstruct, &str); 3] = [
         (|_| (), ""),
         (|server| drop(create_foreign_object(server, "serviceaccounts/lounge-node")), "ServiceAccount"),
         (|server| fail(server, "DELETE statefulsets/lounge", 403), "rejected StatefulSet lounge"),
     ];
-    for (obstruct, words) in cases {
-        let server = backed_up(&stateful());
+    for (obstruct, expected_message) in cases {
+        let server = server_with_backup(&stateful());
         server.reconcile().await.unwrap();
         let rolled_out =
             json!({"replicas": 1, "observedGeneration": 1, "currentRevision": "a", "updateRevision": "a"});
@@ -179,8 +182,8 @@ async fn stateful_set_is_deleted_only_if_it_can_be_made_again() {
         server.edit_room(|room| room["spec"]["mode"]["stateful"]["storage"]["size"] = "9Gi".into());
         obstruct(&server);
         server.reconcile().await.unwrap();
-        assert_eq!(server.get(NODES).is_none(), words.is_empty(), "{words}");
-        assert!(condition(&server.status(), STALLED).contains(words), "{words}");
+        assert_eq!(server.get(NODES).is_none(), expected_message.is_empty(), "{expected_message}");
+        assert!(condition(&server.status(), STALLED).contains(expected_message), "{expected_message}");
     }
 }
 
@@ -193,13 +196,13 @@ async fn restore_does_not_start_without_its_network_policy() {
     assert!(server.get("jobs/lounge-restore").is_none() && server.get(DEPLOYMENT).is_none());
     let ready = condition(&server.status(), READY);
     assert!(
-        ready.starts_with("False RefusedByApiServer") && ready.contains("Job lounge-restore waits"),
+        ready.starts_with("False RefusedByApiServer") && ready.contains("Job lounge-restore is blocked"),
         "{ready}"
     );
 }
 
 /// Returns an API server with a room whose status is Ready.
-fn serving() -> ApiServer {
+fn server_with_ready_room() -> ApiServer {
     let mut model = Model::new(room(json!({"replicas": 1, "mode": stateless()})));
     model.settle();
     assert!(condition(model.status(), READY).starts_with("True"));
@@ -218,7 +221,7 @@ fn assert_status_is_unknown(server: &ApiServer, reason: &str) {
 
 #[tokio::test]
 async fn write_that_keeps_failing_does_not_freeze_the_status() {
-    let server = serving();
+    let server = server_with_ready_room();
     fail(&server, "PATCH poddisruptionbudgets/lounge", 500);
     server.reconcile().await.unwrap_err();
     assert!(condition(&server.status(), READY).starts_with("False"), "the room has no pods");
@@ -226,11 +229,14 @@ async fn write_that_keeps_failing_does_not_freeze_the_status() {
 
 #[tokio::test]
 async fn room_that_cannot_be_observed_has_unknown_status() {
-    let server = serving();
+    let server = server_with_ready_room();
     let operator = server.start_operator().await;
     fail(&server, "GET services/lounge", 500);
     server.reconcile_by(&operator).await.unwrap_err();
-    assert!(condition(&server.status(), READY).starts_with("True"), "one failure is no news");
+    assert!(
+        condition(&server.status(), READY).starts_with("True"),
+        "a single failure does not change the status"
+    );
     for _ in 0..10 {
         server.reconcile_by(&operator).await.unwrap_err();
     }
@@ -240,7 +246,7 @@ async fn room_that_cannot_be_observed_has_unknown_status() {
 
 #[tokio::test]
 async fn room_held_by_a_finalizer_has_unknown_status() {
-    let server = serving();
+    let server = server_with_ready_room();
     server.edit_room(|room| {
         room["metadata"]["deletionTimestamp"] = ago(0);
         room["metadata"]["finalizers"] = json!(["example.org/keep"]);
@@ -251,12 +257,13 @@ async fn room_held_by_a_finalizer_has_unknown_status() {
 }
 
 #[tokio::test]
-async fn spec_that_cannot_be_parsed_erases_no_record() {
-    let server = serving();
+async fn unparsable_spec_preserves_data_loss_and_restore_status() {
+    let server = server_with_ready_room();
     let loss = json!({"noticedAt": ago(60), "data": {"id": "1a2b3c4d"}});
     server.edit_room(|room| {
         room["spec"]["mode"] = json!({"ofALaterOperator": {}});
-        (room["status"]["dataLoss"], room["status"]["restore"]) = (loss, json!({"restored": true}));
+        room["status"]["dataLoss"] = loss;
+        room["status"]["restore"] = json!({"restored": true});
     });
     server.reconcile().await.unwrap();
     let status = server.status();
@@ -270,9 +277,9 @@ async fn spec_that_cannot_be_parsed_erases_no_record() {
 }
 
 #[tokio::test]
-async fn room_of_an_older_crd_gets_no_write() {
+async fn nothing_is_written_while_the_crd_is_outdated() {
     for is_deleted in [false, true] {
-        let server = serving();
+        let server = server_with_ready_room();
         server.edit_room(|room| {
             room["status"].as_object_mut().unwrap().remove(CRD_REVISIONS);
             room["metadata"]["deletionTimestamp"] = if is_deleted { ago(0) } else { Value::Null };
@@ -284,8 +291,8 @@ async fn room_of_an_older_crd_gets_no_write() {
 }
 
 #[tokio::test]
-async fn metric_tells_whether_the_status_is_kept_current() {
-    let server = serving();
+async fn status_timestamp_metric_is_set_only_after_a_successful_write() {
+    let server = server_with_ready_room();
     let operator = server.start_operator().await;
     let never = r#"chatroom_operator_room_status_timestamp_seconds{namespace="default",chatroom="lounge"} 0"#;
     fail(&server, "PATCH chatrooms/lounge/status", 403);
@@ -301,9 +308,9 @@ fn ago(seconds: i64) -> Value {
 }
 
 #[tokio::test]
-async fn job_that_a_quota_refuses_is_named() {
-    for (event_age, is_named) in [(0, true), (600, false)] {
-        let server = backed_up(&stateful());
+async fn backup_job_rejected_by_a_quota_is_reported() {
+    for (event_age, is_reported) in [(0, true), (600, false)] {
+        let server = server_with_backup(&stateful());
         server.reconcile().await.unwrap();
         server.edit(CRON_JOB, |cron_job| cron_job["status"] = json!({"lastScheduleTime": ago(70)}));
         let last = json!({"name": "1.tar.gz", "takenAt": ago(70), "bytes": 9, "job": "first"});
@@ -313,7 +320,7 @@ async fn job_that_a_quota_refuses_is_named() {
         server.store().objects.insert("events/refusal".into(), event);
         server.reconcile().await.unwrap();
         let text = condition(&server.status(), BACKED_UP);
-        assert_eq!(text.starts_with("False BackupFailed") && text.contains(message), is_named, "{text}");
+        assert_eq!(text.starts_with("False BackupFailed") && text.contains(message), is_reported, "{text}");
     }
 }
 
@@ -333,7 +340,7 @@ fn start_job(server: &ApiServer, state: &Value) {
 }
 
 #[tokio::test]
-async fn job_of_an_earlier_spec_is_replaced_unless_it_is_at_work() {
+async fn outdated_backup_job_is_replaced_unless_it_is_making_progress() {
     let waits = json!({"waiting": {"reason": "ContainerCreating"}});
     let (runs, failed) = (json!({"running": {}}), json!({"terminated": {"exitCode": 1}}));
     let elsewhere = ("to", json!({"volume": {"claimName": "backups"}}));
@@ -345,7 +352,7 @@ async fn job_of_an_earlier_spec_is_replaced_unless_it_is_at_work() {
         (&runs, ("keep", json!(30)), false),
         (&waits, ("schedule", json!("@daily")), false),
     ] {
-        let server = backed_up(&stateful());
+        let server = server_with_backup(&stateful());
         server.reconcile().await.unwrap();
         start_job(&server, state);
         server.edit_room(|room| room["spec"]["backup"][field] = value);
@@ -362,9 +369,9 @@ async fn job_of_an_earlier_spec_is_replaced_unless_it_is_at_work() {
 }
 
 #[tokio::test]
-async fn hibernation_hides_no_failing_write() {
+async fn failed_write_is_reported_during_hibernation() {
     for (code, type_, reason) in [(500, RECONCILING, "WriteFailed"), (403, STALLED, "RefusedByApiServer")] {
-        let server = backed_up(&stateless());
+        let server = server_with_backup(&stateless());
         server.edit_room(|room| room["spec"]["hibernated"] = true.into());
         fail(&server, &format!("PATCH {CRON_JOB}"), code);
         _ = server.reconcile().await;
@@ -375,7 +382,7 @@ async fn hibernation_hides_no_failing_write() {
 }
 
 #[tokio::test]
-async fn rule_that_cannot_reach_the_nodes_ends_no_warning() {
+async fn sign_in_warning_stays_if_the_config_map_is_rejected() {
     let server = backed_up(&stateful());
     let provider = json!({"issuer": "https://accounts.google.com", "clientId": "chat"});
     server.edit_room(|room| room["spec"]["chat"]["accounts"]["oidc"] = provider);

@@ -111,13 +111,7 @@ impl<Who> Request<'_, Who> {
 impl Worker {
     /// Appends lines to a connection's output buffer, without adding message tags.
     pub(crate) fn send(&mut self, id: ConnectionId, lines: &[u8]) {
-        let connection = self.connections.get_mut(id);
-        if connection.has_ended {
-            return;
-        }
-        let framing = connection.framing();
-        frame(lines, framing, connection.output.own(&mut self.shared_lines));
-        self.mark_dirty(id);
+        self.send_with(id, |_, framing, out| frame(lines, framing, out));
     }
 
     /// Returns the client's nick for use in numeric replies, or `*` if it has none yet.

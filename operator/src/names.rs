@@ -148,8 +148,8 @@ pub const DELETION_COST_ANNOTATION: &str = "controller.kubernetes.io/pod-deletio
 /// reflects the pod's current clients.
 pub const DELETION_COST_TIME_ANNOTATION: &str = "chatroom.dev/ranked-at";
 
-/// Label on pods that temporarily replace unavailable pods of a stateful room. The pod anti-affinity rules
-/// ignore pods with this label.
+/// Label on pods that temporarily replace unavailable pods of a stateful room. The rules that spread pods
+/// across hosts and zones ignore pods with this label.
 pub const ADDITIONAL_LABEL: &str = "chatroom.dev/additional";
 
 /// Value of `app.kubernetes.io/name` on chat node pods and their related objects.

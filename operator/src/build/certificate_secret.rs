@@ -6,11 +6,11 @@ use super::metadata;
 use crate::{names, node_tls::TlsFiles, validate::Room};
 
 pub(super) fn build(room: &Room, name: String, files: &TlsFiles) -> Secret {
-    let TlsFiles { certificate, key, ca_bundle: authorities } = files;
+    let TlsFiles { certificate, key, ca_bundle } = files;
     let data = [
         (names::CERTIFICATE_KEY, certificate),
         (names::PRIVATE_KEY_KEY, key),
-        (names::CA_CERTIFICATES_KEY, authorities),
+        (names::CA_CERTIFICATES_KEY, ca_bundle),
     ];
     Secret {
         metadata: metadata::for_room(room, name),

@@ -1,4 +1,4 @@
-//! Service that clients connect to. It routes to the nodes that are ready.
+//! Service that clients connect to. It routes to the chat nodes that are ready.
 
 use k8s_openapi::{
     api::core::v1::{Service, ServicePort, ServiceSpec},
@@ -49,8 +49,10 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> Service {
     }
 }
 
-/// Builds a TCP Service port. `appProtocol` is left unset, because Gateway implementations reject values that
-/// they do not know, and the known values differ between implementations.
+/// Builds a TCP Service port.
+///
+/// `appProtocol` is left unset. Gateway API implementations reject values that they do not know, and each
+/// implementation knows different values.
 fn service_port(name: &str, port: u16, node_port: Option<u16>) -> ServicePort {
     ServicePort {
         name: Some(name.into()),

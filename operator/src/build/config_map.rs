@@ -11,7 +11,7 @@ const HEADER: &str = "# Written by chatroom-operator from the ChatRoom; edit tha
 
 pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> ConfigMap {
     let config = NodeConfig { revision: Some(build_inputs.revision), ..room.config.clone() };
-    let text = serde_yaml::to_string(&config).expect("a configuration is plain data");
+    let text = serde_yaml::to_string(&config).expect("the configuration is always serializable");
     ConfigMap {
         metadata: ObjectMeta {
             annotations: Some(
@@ -24,14 +24,14 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> ConfigMap {
     }
 }
 
-/// Returns the hash of the certificate Secrets that were applied before this ConfigMap, as recorded in its
-/// annotations.
+/// Returns the hash of the last applied certificate Secrets, which is stored in an annotation on the
+/// ConfigMap.
 pub fn certificates_hash(config_map: &ConfigMap) -> Option<&str> {
     config_map.metadata.annotations.as_ref()?.get(names::CERTIFICATES_HASH_ANNOTATION).map(String::as_str)
 }
 
 /// Parses the chat node configuration from a ConfigMap created by [`build`]. Returns `None` if it is missing
 /// or invalid.
-pub fn read(config_map: &ConfigMap) -> Option<NodeConfig> {
+pub fn read_config(config_map: &ConfigMap) -> Option<NodeConfig> {
     serde_yaml::from_str(config_map.data.as_ref()?.get(names::CONFIG_FILE)?).ok()
 }

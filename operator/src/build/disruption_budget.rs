@@ -1,5 +1,5 @@
-//! PodDisruptionBudget that limits evictions to one chat node at a time, in both modes. It blocks all
-//! evictions while a shard is missing a copy of its split history.
+//! PodDisruptionBudget that limits evictions to one chat node at a time, for both stateful and stateless
+//! rooms. It blocks all evictions while a voter is missing its copy of a shard's message history.
 
 use k8s_openapi::{
     api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
@@ -11,8 +11,8 @@ use crate::{names, validate::Room};
 
 /// Builds the room's PodDisruptionBudget.
 ///
-/// Single-node rooms get a budget too. It blocks no eviction there, and need not be created or deleted when
-/// the room scales.
+/// Single-node rooms also get a budget, although it blocks none of their evictions. This avoids creating or
+/// deleting the budget when the room scales.
 pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> PodDisruptionBudget {
     PodDisruptionBudget {
         metadata: metadata::for_room(room, names::disruption_budget(&room.name)),
@@ -28,9 +28,11 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> PodDisruptionBud
 
 /// Returns the `unhealthyPodEvictionPolicy` for the room's pods.
 ///
-/// An unready pod has no clients and should not block a drain, unless other Raft members need its vote. After
-/// an API server outage no pod counts as ready, and the voters must not all be evicted at once. A room with a
-/// single voter uses `AlwaysAllow`, because its budget would otherwise never allow the eviction.
+/// An unready pod has no clients, so it can normally be evicted at any time (`AlwaysAllow`). This includes a
+/// room with a single Raft voter, whose budget would otherwise never allow the eviction.
+///
+/// Rooms with several voters use `IfHealthyBudget` to protect their quorum. All pods count as unready after
+/// an API server outage, and must not be evicted at once.
 fn unhealthy_pod_eviction_policy(room: &Room) -> &'static str {
     if room.stateful().is_some_and(|stateful| stateful.voters() > 1) {
         "IfHealthyBudget"

@@ -1,7 +1,7 @@
 //! Metadata that all objects of a room have in common.
 //!
-//! The room owns them, so Kubernetes deletes them with it. That needs no finalizer: deleting a room
-//! never waits for the operator.
+//! The ChatRoom owns its objects, so Kubernetes garbage-collects them when the room is deleted. No finalizer
+//! is needed, and deleting a room never waits for the operator.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 

@@ -40,7 +40,7 @@ use crate::{
     validate::{ManagedStore, Room, RoomMode, Volume},
 };
 
-pub use config_map::{certificates_hash, read as read_config};
+pub use config_map::{certificates_hash, read_config};
 pub use node_pod::{RESERVED_VOLUME_NAMES, STORE_URL_VOLUME, USER_SECRET_VOLUMES};
 pub(crate) use store::stateful_set::managed_store_max_memory_mib;
 
@@ -53,19 +53,19 @@ pub const STORE_CA_FILE: &str = "/etc/chat-store-ca/ca.crt";
 /// Path of the file with the store's credentials, if they are not part of its URL.
 pub const STORE_CREDENTIALS_FILE: &str = "/etc/chat-store-credentials/creds";
 
-/// Directory with the certificates for a node's control port.
+/// Directory with the TLS certificates for a chat node's control port.
 pub const CONTROL_DIRECTORY: &str = "/etc/chat-control";
 
-/// Directory with the certificates for connections between nodes.
+/// Directory with the TLS certificates for connections between chat nodes.
 pub const PEER_DIRECTORY: &str = "/etc/chat-peers";
 
 /// Directory with the certificate for IRC over TLS.
 pub const IRCS_DIRECTORY: &str = "/etc/chat-ircs";
 
-/// Directory with the certificate for the web page and WebSocket over TLS.
+/// Directory with the TLS certificate for HTTPS and secure WebSocket connections.
 pub const WEBS_DIRECTORY: &str = "/etc/chat-webs";
 
-/// Mount path of the Secret with the room's managed accounts.
+/// Mount path of the Secret that contains the user accounts defined by the room's administrators.
 pub const ACCOUNTS_DIRECTORY: &str = "/etc/chat-accounts";
 
 /// Path of the CA bundle used to verify the identity provider's certificate.
@@ -92,11 +92,11 @@ pub fn is_reserved_mount_path(path: &str) -> bool {
     path == "/data" || path.starts_with("/data/") || path.starts_with("/etc/chat-")
 }
 
-/// The Kubernetes objects of a room. Used for the observed objects, the desired objects, and the objects to
-/// write.
+/// The set of Kubernetes objects that make up a room.
 ///
-/// Code that handles this struct lists every field, so that a new kind cannot be forgotten. Secrets are not
-/// included, because the operator never reads them.
+/// This type represents the observed objects, the desired objects, and the objects to write. Code that
+/// handles it lists every field, so that a new kind cannot be forgotten. Secrets are not included, because
+/// the operator never reads them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Objects {
     pub service_account: Option<Arc<ServiceAccount>>,
@@ -118,7 +118,7 @@ pub struct Objects {
 /// Inputs to the builders that depend on the observed cluster state rather than on the room's spec.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BuildInputs {
-    /// Revision of the chat settings.
+    /// Revision number of the chat nodes' configuration. It increases whenever the configuration changes.
     pub revision: u64,
     /// Hash of the room's certificate Secrets.
     pub certificates_hash: String,
@@ -127,17 +127,19 @@ pub struct BuildInputs {
     pub claim_template_size: Option<Quantity>,
     /// External traffic policy of the client Service.
     pub traffic_policy: Option<String>,
-    /// Whether the managed store's container gets a CPU limit, because a ResourceQuota requires one.
+    /// Whether to set a CPU limit on the operator-managed Valkey container, because a ResourceQuota requires
+    /// one.
     pub limits_store_cpu: bool,
     /// Whether the pod template changes because of an operator upgrade rather than a change to the room's
     /// spec.
     pub is_upgrade: bool,
     /// Whether the Deployment's rollout is paused.
     pub is_rollout_paused: bool,
-    /// Whether a shard's history is still being copied to one of its voters. This blocks evictions, even if
-    /// all pods are ready.
+    /// Whether the room is waiting for a shard's message history to be copied to a Raft voter.
+    ///
+    /// If so, the PodDisruptionBudget blocks all evictions, even if all pods are ready.
     pub awaits_history: bool,
-    /// Replicas of the Deployment or StatefulSet.
+    /// Replica count of the Deployment or StatefulSet.
     pub replicas: i32,
     /// Rolling update partition of the StatefulSet. Pods with this ordinal or higher get the latest template.
     pub partition: i32,
@@ -145,7 +147,7 @@ pub struct BuildInputs {
 
 /// Builds the desired Kubernetes objects of a room.
 pub fn objects(room: &Room, build_inputs: &BuildInputs) -> Objects {
-    let stateful = room.volume();
+    let data_volume = room.volume();
     let is_stateless = matches!(room.mode, RoomMode::Stateless(_));
     let store = room.managed_store();
     let size =
@@ -155,9 +157,9 @@ pub fn objects(room: &Room, build_inputs: &BuildInputs) -> Objects {
         config_map: Some(config_map::build(room, build_inputs).into()),
         client_service: Some(client_service::build(room, build_inputs).into()),
         network_policy: room.network_policy.enabled.then(|| network_policy::build(room).into()),
-        stateful_set: stateful
+        stateful_set: data_volume
             .map(|volume| stateful_set::build(room, volume, &size(volume), build_inputs).into()),
-        peer_service: stateful.map(|_| peer_service::build(room).into()),
+        peer_service: data_volume.map(|_| peer_service::build(room).into()),
         deployment: is_stateless.then(|| deployment::build(room, build_inputs).into()),
         disruption_budget: Some(disruption_budget::build(room, build_inputs).into()),
         store_service: store.map(|_| store::service::build(room).into()),
@@ -168,15 +170,17 @@ pub fn objects(room: &Room, build_inputs: &BuildInputs) -> Objects {
     }
 }
 
-/// Builds the Secret of the managed store. `password` must be alphanumeric, because it is not escaped.
+/// Builds the Secret with the password of the operator-managed Valkey store.
+///
+/// `password` must be alphanumeric, because it is not escaped.
 pub fn store_secret(room: &Room, store: &ManagedStore, password: &str) -> Secret {
     store::secret::build(room, store, password)
 }
 
-/// Builds the Secrets with the operator-signed certificates that are current at `now`.
+/// Builds the room's TLS Secrets, with operator-signed certificates that are valid at `now`.
 ///
-/// Every room has a Secret for its control ports. Peer connections and backup clients each get a Secret if
-/// the room uses them.
+/// Every room has a Secret for the chat nodes' control ports. Peer connections and backup clients each get a
+/// Secret if the room uses them.
 pub fn certificate_secrets(room: &Room, now: Timestamp) -> Vec<Secret> {
     let identity = &room.identity;
     let control = certificate_secret::build(

@@ -21,8 +21,7 @@ use crate::{
     validate::{Room, RoomMode, Store},
 };
 
-/// DNS ports: the standard port, and the port on which the DNS pods of some distributions listen behind their
-/// Service.
+/// Ports allowed for DNS egress. The DNS pods of some Kubernetes distributions listen on 5353 instead of 53.
 const DNS_PORTS: [u16; 2] = [53, 5353];
 
 pub(super) fn build(room: &Room) -> NetworkPolicy {
@@ -88,8 +87,8 @@ fn egress(room: &Room) -> Vec<NetworkPolicyEgressRule> {
     };
     // The identity provider may run in the cluster, where its pods can listen on any port.
     let to_provider = room.identity_provider.as_ref().map(|_| to_any_tcp_port());
-    let own = [to_name_servers(), to_log].into_iter().chain(to_provider);
-    own.chain(room.network_policy.egress.iter().cloned()).collect()
+    let built_in = [to_name_servers(), to_log].into_iter().chain(to_provider);
+    built_in.chain(room.network_policy.egress.iter().cloned()).collect()
 }
 
 pub(crate) fn to_name_servers() -> NetworkPolicyEgressRule {

@@ -1,4 +1,4 @@
-//! Pods of the nodes. They are the same in both modes, except for where the log is stored.
+//! Pod template of the chat nodes. Stateful and stateless rooms differ only in where the log is stored.
 
 use contract::{ports, process, status};
 use k8s_openapi::{
@@ -24,16 +24,18 @@ use crate::{
     validate::{ExternalStore, Room, RoomMode, Store},
 };
 
-/// Time that the termination grace period allows beyond the drain deadline, before the pod is killed.
+/// Seconds added to a pod's termination grace period, so that the chat node has time to exit after draining
+/// its clients.
 const GRACE_AFTER_DRAIN_SECONDS: i64 = 15;
 /// Failure threshold of the startup probe. At one probe per second, a chat node has one hour to replay its
 /// log before Kubernetes restarts it.
 const STARTUP_FAILURE_THRESHOLD: i32 = 3_600;
-/// Time for which pods stay bound to a Kubernetes node that is unreachable or not ready.
+/// Number of seconds for which a pod tolerates an unreachable or unready Kubernetes node before it is
+/// evicted.
 const TOLERATION_SECONDS: i64 = 30;
 const CONFIG_VOLUME: &str = "config";
 const CONFIG_DIRECTORY: &str = "/etc/chat-node";
-/// Name of the volume that contains the store's URL.
+/// Name of the volume that contains the connection URL of a stateless room's store.
 pub const STORE_URL_VOLUME: &str = "store-url";
 const STORE_CA_VOLUME: &str = "store-ca";
 const STORE_CREDENTIALS_VOLUME: &str = "store-credentials";
@@ -44,7 +46,7 @@ const WEBS_VOLUME: &str = "webs";
 const ACCOUNTS_VOLUME: &str = "managed-accounts";
 const CLIENT_SECRET_VOLUME: &str = "identity-provider-secret";
 const IDENTITY_PROVIDER_CA_VOLUME: &str = "identity-provider-ca";
-/// Names of the volumes that mount Secrets which the user has to create.
+/// Names of the volumes that mount user-provided Secrets.
 pub const USER_SECRET_VOLUMES: [&str; 5] =
     [IRCS_VOLUME, WEBS_VOLUME, ACCOUNTS_VOLUME, CLIENT_SECRET_VOLUME, STORE_CREDENTIALS_VOLUME];
 
@@ -65,14 +67,38 @@ pub const RESERVED_VOLUME_NAMES: [&str; 13] = [
     store::AUTH_VOLUME,
 ];
 
+/// A volume mount, together with the pod volume that it refers to.
+pub(super) struct MountedVolume {
+    /// The pod volume, or `None` if the StatefulSet adds the volume from its PVC template.
+    pub volume: Option<Volume>,
+    pub mount: VolumeMount,
+}
+
+impl MountedVolume {
+    fn read_only(volume: Volume, directory: &str) -> Self {
+        let mount = volumes::read_only(&volume.name, directory);
+        Self { volume: Some(volume), mount }
+    }
+}
+
+/// Splits mounted volumes into the pod's volumes and the container's mounts, preserving their order.
+fn split_volumes(mounted: impl Iterator<Item = MountedVolume>) -> (Vec<Volume>, Vec<VolumeMount>) {
+    let (mut sources, mut mounts) = (Vec::new(), Vec::new());
+    for MountedVolume { volume, mount } in mounted {
+        sources.extend(volume);
+        mounts.push(mount);
+    }
+    (sources, mounts)
+}
+
 /// Builds the chat nodes' pod template, with the user's `spec.podTemplate` merged in.
 pub(super) fn template(room: &Room) -> PodTemplateSpec {
     pod_overrides::apply_to_nodes(base_template(room), room)
 }
 
 fn base_template(room: &Room) -> PodTemplateSpec {
-    let (sources, mounts): (Vec<_>, Vec<_>) =
-        [log_volumes(room), certificate_volumes(room), account_volumes(room)].concat().into_iter().unzip();
+    let mounted = [log_volumes(room), certificate_volumes(room), account_volumes(room)];
+    let (sources, mounts) = split_volumes(mounted.into_iter().flatten());
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(names::labels(&room.name)),
@@ -90,10 +116,12 @@ fn base_template(room: &Room) -> PodTemplateSpec {
         spec: Some(PodSpec {
             service_account_name: Some(names::service_account(&room.name)),
             automount_service_account_token: Some(false),
-            // Otherwise every Service in the namespace would add variables.
+            // Disabled, because Kubernetes would otherwise add environment variables for every Service in the
+            // namespace.
             enable_service_links: Some(false),
             termination_grace_period_seconds: Some(
-                i64::try_from(room.config.drain_deadline.as_secs()).expect("validated to minutes")
+                i64::try_from(room.config.drain_deadline.as_secs())
+                    .expect("validation limits the drain deadline")
                     + GRACE_AFTER_DRAIN_SECONDS
                     + user_pre_stop_hook(room)
                         .and_then(|hook| hook.sleep.as_ref())
@@ -106,8 +134,8 @@ fn base_template(room: &Room) -> PodTemplateSpec {
                     label_selector: Some(permanent_pods(room)),
                     ..spread_constraint(room, names::HOST_LABEL)
                 }],
-                // Otherwise the pods that a rollout is about to stop would decide where the new
-                // ones are placed.
+                // Count only pods of the same revision, so that the pods which a rollout is about to stop do
+                // not affect the placement of new pods.
                 RoomMode::Stateless(_) => vec![TopologySpreadConstraint {
                     match_label_keys: Some(vec![names::TEMPLATE_HASH_LABEL.into()]),
                     ..spread_constraint(room, names::HOST_LABEL)
@@ -115,11 +143,11 @@ fn base_template(room: &Room) -> PodTemplateSpec {
             }),
             node_selector: Some(names::linux_node_selector()),
             tolerations: Some(short_eviction_tolerations()),
-            containers: vec![container(room, mounts.into_iter().flatten().collect())],
+            containers: vec![container(room, mounts)],
             volumes: Some(
                 [volumes::config_map(CONFIG_VOLUME, &names::config_map(&room.name))]
                     .into_iter()
-                    .chain(sources.into_iter().flatten())
+                    .chain(sources)
                     .collect(),
             ),
             ..PodSpec::default()
@@ -127,8 +155,9 @@ fn base_template(room: &Room) -> PodTemplateSpec {
     }
 }
 
-/// Returns a best-effort spread constraint for a topology key. A badly placed pod is better than an
-/// unschedulable pod.
+/// Returns a best-effort topology spread constraint for `topology_key`.
+///
+/// The constraint uses `ScheduleAnyway`, because a badly placed pod is better than an unschedulable pod.
 fn spread_constraint(room: &Room, topology_key: &str) -> TopologySpreadConstraint {
     TopologySpreadConstraint {
         max_skew: 1,
@@ -139,15 +168,15 @@ fn spread_constraint(room: &Room, topology_key: &str) -> TopologySpreadConstrain
     }
 }
 
-/// Returns a selector for the room's pods that excludes temporary replacement pods, which are removed once
-/// the pods they replace are back.
+/// Returns a label selector for the room's chat node pods, excluding temporary replacements for unavailable
+/// pods.
 fn permanent_pods(room: &Room) -> LabelSelector {
-    let stays = LabelSelectorRequirement {
+    let is_permanent = LabelSelectorRequirement {
         key: names::ADDITIONAL_LABEL.into(),
         operator: "DoesNotExist".into(),
         values: None,
     };
-    LabelSelector { match_expressions: Some(vec![stays]), ..metadata::selector(room) }
+    LabelSelector { match_expressions: Some(vec![is_permanent]), ..metadata::selector(room) }
 }
 
 /// Returns a preferred anti-affinity that spreads the pods over zones.
@@ -170,11 +199,14 @@ fn spread_over_zones(room: &Room) -> Affinity {
     }
 }
 
-/// Returns the volumes and mounts that a chat node needs to open its log. The data volume of a stateful node
-/// has only a mount, because the StatefulSet adds the volume from its PVC template.
-fn log_volumes(room: &Room) -> Vec<(Option<Volume>, Option<VolumeMount>)> {
+/// Returns the volumes that a chat node needs to access the room's replicated log.
+///
+/// A stateful node needs its data volume. A stateless node needs the files for connecting to the store.
+fn log_volumes(room: &Room) -> Vec<MountedVolume> {
     match &room.mode {
-        RoomMode::Stateful(_) => vec![(None, Some(volumes::mount(names::DATA_VOLUME, "/data")))],
+        RoomMode::Stateful(_) => {
+            vec![MountedVolume { volume: None, mount: volumes::mount(names::DATA_VOLUME, "/data") }]
+        }
         RoomMode::Stateless(Store::Managed(store)) => {
             let url = KeyRef { name: store.secret.clone(), key: names::STORE_URL_KEY.into() };
             vec![secret_file(&url, STORE_URL_VOLUME, STORE_URL_FILE)]
@@ -191,13 +223,12 @@ fn log_volumes(room: &Room) -> Vec<(Option<Volume>, Option<VolumeMount>)> {
     }
 }
 
-/// Returns the volumes and mounts that another pod needs to read the chat nodes' configuration and open the
-/// log.
+/// Returns the volumes and mounts that give a restore pod access to the chat nodes' configuration file and
+/// the room's replicated log.
 pub(super) fn config_and_log_volumes(room: &Room) -> (Vec<Volume>, Vec<VolumeMount>) {
     let config = volumes::config_map(CONFIG_VOLUME, &names::config_map(&room.name));
-    let config = (Some(config), Some(volumes::read_only(CONFIG_VOLUME, CONFIG_DIRECTORY)));
-    let (sources, mounts): (Vec<_>, Vec<_>) = log_volumes(room).into_iter().chain([config]).unzip();
-    (sources.into_iter().flatten().collect(), mounts.into_iter().flatten().collect())
+    let config = MountedVolume::read_only(config, CONFIG_DIRECTORY);
+    split_volumes(log_volumes(room).into_iter().chain([config]))
 }
 
 pub(super) fn config_file() -> String {
@@ -205,34 +236,25 @@ pub(super) fn config_file() -> String {
 }
 
 /// Returns the volume and mount that expose one key of a Secret as the file at `path`.
-fn secret_file(key: &KeyRef, volume: &str, path: &str) -> (Option<Volume>, Option<VolumeMount>) {
+fn secret_file(key: &KeyRef, volume_name: &str, path: &str) -> MountedVolume {
     let (directory, file) = split_path(path);
-    (
-        Some(volumes::secret_key(volume, &key.name, &key.key, file)),
-        Some(volumes::read_only(volume, directory)),
-    )
+    MountedVolume::read_only(volumes::secret_key(volume_name, &key.name, &key.key, file), directory)
 }
 
 /// Returns the volume and mount that expose a CA bundle from a Secret or ConfigMap as the file at `path`.
-pub(super) fn ca_bundle_file(
-    source: &CaSource,
-    volume: &str,
-    path: &str,
-) -> (Option<Volume>, Option<VolumeMount>) {
+pub(super) fn ca_bundle_file(source: &CaSource, volume_name: &str, path: &str) -> MountedVolume {
     match source {
-        CaSource::SecretKeyRef(key) => secret_file(key, volume, path),
+        CaSource::SecretKeyRef(key) => secret_file(key, volume_name, path),
         CaSource::ConfigMapKeyRef(key) => {
             let (directory, file) = split_path(path);
-            (
-                Some(volumes::config_map_key(volume, &key.name, &key.key, file)),
-                Some(volumes::read_only(volume, directory)),
-            )
+            let volume = volumes::config_map_key(volume_name, &key.name, &key.key, file);
+            MountedVolume::read_only(volume, directory)
         }
     }
 }
 
 /// Returns the volumes and mounts with a chat node's TLS certificates for its control, peer and client ports.
-fn certificate_volumes(room: &Room) -> Vec<(Option<Volume>, Option<VolumeMount>)> {
+fn certificate_volumes(room: &Room) -> Vec<MountedVolume> {
     const PAIR: &[&str] = &[names::CERTIFICATE_KEY, names::PRIVATE_KEY_KEY];
     const ALL: &[&str] = &[names::CERTIFICATE_KEY, names::PRIVATE_KEY_KEY, names::CA_CERTIFICATES_KEY];
     let control = names::control_secret(&room.name, &room.identity);
@@ -244,26 +266,23 @@ fn certificate_volumes(room: &Room) -> Vec<(Option<Volume>, Option<VolumeMount>)
         (WEBS_VOLUME, room.certificates.webs.as_ref(), PAIR, WEBS_DIRECTORY),
     ];
     let volume = |(volume, secret, keys, directory): (&str, Option<&String>, &[&str], &str)| {
-        let secret = volumes::secret_keys(volume, secret?, keys);
-        Some((Some(secret), Some(volumes::read_only(volume, directory))))
+        Some(MountedVolume::read_only(volumes::secret_keys(volume, secret?, keys), directory))
     };
     sources.into_iter().filter_map(volume).collect()
 }
 
-fn account_volumes(room: &Room) -> Vec<(Option<Volume>, Option<VolumeMount>)> {
-    let volume = |secret| {
-        let mount = volumes::read_only(ACCOUNTS_VOLUME, ACCOUNTS_DIRECTORY);
-        (Some(volumes::secret(ACCOUNTS_VOLUME, secret)), Some(mount))
-    };
+fn account_volumes(room: &Room) -> Vec<MountedVolume> {
+    let volume =
+        |secret| MountedVolume::read_only(volumes::secret(ACCOUNTS_VOLUME, secret), ACCOUNTS_DIRECTORY);
     let provider = room.identity_provider.as_ref();
     let client_secret = provider
         .and_then(|provider| provider.client_secret_from.as_ref())
         .map(|from| secret_file(&from.secret_key_ref, CLIENT_SECRET_VOLUME, CLIENT_SECRET_FILE));
-    let authorities = provider
+    let ca_bundle = provider
         .and_then(|provider| provider.ca_from.as_ref())
         .map(|from| ca_bundle_file(from, IDENTITY_PROVIDER_CA_VOLUME, IDENTITY_PROVIDER_CA_FILE));
     let managed = room.accounts_secret.as_deref().map(volume);
-    [managed, client_secret, authorities].into_iter().flatten().collect()
+    [managed, client_secret, ca_bundle].into_iter().flatten().collect()
 }
 
 /// Splits a path into directory and file name.
@@ -292,7 +311,7 @@ fn container(room: &Room, mounts: Vec<VolumeMount>) -> Container {
         startup_probe: Some(probe(status::LIVEZ, 1, STARTUP_FAILURE_THRESHOLD)),
         liveness_probe: Some(probe(status::LIVEZ, 10, 3)),
         readiness_probe: Some(probe(status::READYZ, 1, 3)),
-        // The last lines of the log say why a node exited; the status shows them.
+        // The last log lines explain why a chat node exited, and the room's status shows them.
         termination_message_policy: Some("FallbackToLogsOnError".into()),
         security_context: Some(security::container_context()),
         volume_mounts: Some(
@@ -302,10 +321,10 @@ fn container(room: &Room, mounts: Vec<VolumeMount>) -> Container {
     }
 }
 
-/// Returns a `preStop` sleep that keeps a chat node serving until load balancers notice that its pod is
-/// terminating. Until then, kube-proxy routes to the pod as long as it is ready.
+/// Returns a `preStop` hook that delays shutdown until load balancers notice that the pod is terminating.
 ///
-/// Returns `None` if the delay is zero or the user has set a `preStop` hook.
+/// During the delay, the chat node keeps serving and kube-proxy still routes to it while it is ready. Returns
+/// `None` if the delay is zero or the user has set their own `preStop` hook.
 fn pre_stop_delay(room: &Room) -> Option<Lifecycle> {
     let sleep = Some(SleepAction { seconds: room.stop_delay_seconds });
     let pre_stop = Some(LifecycleHandler { sleep, ..LifecycleHandler::default() });
@@ -326,7 +345,8 @@ pub(super) fn environment(room: &Room) -> Vec<EnvVar> {
     identity.chain(room.uses_ipv6.then_some(any_address)).collect()
 }
 
-/// Returns the environment variables that identify a stateful node: its name, peer address, host and zone.
+/// Returns the environment variables with a stateful chat node's name, peer address, host and zone.
+///
 /// The zone is empty if the pod has no zone label.
 fn identity_variables(room: &Room) -> Vec<EnvVar> {
     let service = format!("{}.{}.svc", names::peer_service(&room.name), room.namespace);

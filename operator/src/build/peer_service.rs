@@ -1,4 +1,4 @@
-//! Headless Service through which the nodes find each other, even if they are not ready.
+//! Headless Service through which the chat nodes discover each other, even before they are ready.
 
 use contract::ports;
 use k8s_openapi::{

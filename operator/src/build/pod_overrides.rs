@@ -7,7 +7,8 @@ use k8s_openapi::{
 
 use crate::{names, validate::Room};
 
-/// Merges `spec.podTemplate` into the chat nodes' pod template, except for the store's container.
+/// Merges `spec.podTemplate` into the chat nodes' pod template. Overrides for the Valkey container are
+/// skipped.
 pub(super) fn apply_to_nodes(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
     let mut overrides = room.pod_template.clone();
     if let Some(spec) = &mut overrides.spec {
@@ -17,8 +18,9 @@ pub(super) fn apply_to_nodes(mut template: PodTemplateSpec, room: &Room) -> PodT
     template
 }
 
-/// Merges the shared pod-level settings and the store's container from `spec.podTemplate` into the managed
-/// store's pod template.
+/// Merges `spec.podTemplate` into the pod template of the operator-managed Valkey store.
+///
+/// Only the shared pod-level settings and the overrides for the Valkey container are applied.
 pub(super) fn apply_to_store(mut template: PodTemplateSpec, room: &Room) -> PodTemplateSpec {
     let mut overrides = shared_overrides(room);
     overrides
@@ -70,7 +72,8 @@ fn merge(template: &mut PodTemplateSpec, mut overrides: PodTemplateSpec) {
     template.merge_from(overrides);
 }
 
-/// Appends the user's tolerations. Each replaces an existing toleration with the same key, effect and value.
+/// Adds the user's `overrides` to `tolerations`, replacing any toleration with the same key, effect and
+/// value.
 fn add_tolerations(tolerations: &mut Vec<Toleration>, overrides: Option<Vec<Toleration>>) {
     for toleration in overrides.into_iter().flatten() {
         let is_same = |other: &Toleration| other.key == toleration.key && other.effect == toleration.effect;
@@ -107,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn additions_reach_nodes_and_store_beside_what_the_operator_sets() {
+    fn overrides_are_merged_into_node_and_store_pods() {
         let template = json!({
             "metadata": {"labels": {"team": "a"}, "annotations": {"scrape": "no"}},
             "spec": {
@@ -149,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn resources_of_the_store_give_way_to_those_that_are_written() {
+    fn user_resources_override_store_defaults() {
         let given = json!({"requests": {"memory": "4Gi"}, "limits": {"cpu": "40m"}});
         let template = json!({"spec": {"containers": [{"name": "store", "resources": given}]}});
         let [_, store] = pods(&room(template, &defaults()));
@@ -158,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_name_no_user_where_the_cluster_assigns_one() {
+    fn pods_omit_user_ids_if_the_cluster_assigns_them() {
         let assigns = Defaults { cluster_assigns_users: true, ..defaults() };
         for pod in pods(&room(json!({}), &assigns)) {
             let context = &pod["spec"]["securityContext"];

@@ -1,4 +1,4 @@
-//! ServiceAccount of the nodes, without permissions and without a token.
+//! ServiceAccount of the chat nodes. It has no permissions, and its token is not mounted.
 
 use k8s_openapi::api::core::v1::ServiceAccount;
 

@@ -39,8 +39,8 @@ pub(super) fn build(
                     max_unavailable: None,
                 }),
             }),
-            // A PVC may only be deleted after its member was removed, or together with the room. Kubernetes
-            // knows about neither, and a deleted StatefulSet is recreated.
+            // A PVC may only be deleted after its Raft member was removed, or together with the room. The
+            // StatefulSet controller cannot detect either case, and a deleted StatefulSet is recreated.
             persistent_volume_claim_retention_policy: Some(StatefulSetPersistentVolumeClaimRetentionPolicy {
                 when_deleted: Some("Retain".into()),
                 when_scaled: Some("Retain".into()),

@@ -126,7 +126,7 @@ fn pods_meet_the_restricted_standard() {
 }
 
 #[test]
-fn managed_store_flushes_every_write_and_evicts_nothing() {
+fn managed_store_fsyncs_every_write_and_never_evicts_keys() {
     let built = built(&managed());
     let pod = &built["store"]["spec"]["template"]["spec"];
     let container = &pod["containers"][0];
@@ -155,10 +155,8 @@ fn nodes_and_managed_store_share_a_secret_named_after_the_uid() {
     assert_eq!(data["auth.conf"], "requirepass s3cret\n");
     let name = secret.metadata.name.unwrap();
     let built = built(&room);
-    for (workload, name_of_volume, key) in
-        [("deployment", "store-url", "url"), ("store", "auth", "auth.conf")]
-    {
-        let volume = volume(&built[workload]["spec"]["template"]["spec"], name_of_volume);
+    for (workload, volume_name, key) in [("deployment", "store-url", "url"), ("store", "auth", "auth.conf")] {
+        let volume = volume(&built[workload]["spec"]["template"]["spec"], volume_name);
         assert_eq!(volume["secret"]["secretName"], json!(name));
         assert_eq!(volume["secret"]["items"][0]["key"], key);
     }
@@ -187,8 +185,8 @@ fn network_policies_allow_only_required_connections() {
     let deployed = &built["deployment"]["spec"];
     assert_eq!(deployed["selector"]["matchLabels"], nodes);
     assert_eq!(built["storeService"]["spec"]["selector"], store, "the selector does not match the nodes");
-    let own = self::built(&valkey());
-    assert_eq!(own["policy"]["spec"]["egress"][1], json!({"ports": [{"protocol": "TCP"}]}));
+    let external = self::built(&valkey());
+    assert_eq!(external["policy"]["spec"]["egress"][1], json!({"ports": [{"protocol": "TCP"}]}));
 }
 
 #[test]
@@ -246,7 +244,7 @@ fn stateful_nodes_start_in_parallel_and_roll_by_partition() {
 }
 
 #[test]
-fn only_the_room_s_nodes_reach_each_other_even_before_they_are_ready() {
+fn peer_port_is_reachable_only_by_chat_nodes_even_if_unready() {
     let built = built(&stateful());
     let peers = &built["peers"];
     assert_eq!(peers["metadata"]["name"], "lounge-peers");
@@ -348,7 +346,7 @@ fn certificates_are_mounted_where_configured_and_follow_renewal() {
 }
 
 #[test]
-fn managed_accounts_are_mounted_whole() {
+fn managed_accounts_secret_is_mounted_with_all_keys() {
     let room = |chat: &Value| {
         let room = crate::testing::room(json!({"mode": {"stateful": {}}, "chat": chat}));
         validate(&room, &Observed::default(), &defaults())
@@ -453,7 +451,7 @@ fn client_and_operator_ports_are_separate() {
 }
 
 #[test]
-fn control_certificates_are_in_a_secret_of_the_room() {
+fn certificates_are_stored_in_secrets_owned_by_the_room() {
     let room = secure(&json!({"stateful": {}}));
     let [secret, peers] = super::certificate_secrets(&room, crate::testing::NOW).try_into().unwrap();
     let text_of = |secret: &k8s_openapi::api::core::v1::Secret, key: &str| {

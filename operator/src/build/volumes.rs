@@ -11,18 +11,20 @@ use k8s_openapi::{
 
 use crate::names;
 
-/// File mode of mounted Secrets. The pod's user reads the files through its group, and other users have no
-/// access.
+/// File mode of mounted Secrets: readable by owner and group only. Containers read the files through the
+/// pod's `fsGroup`.
 const SECRET_MODE: i32 = 0o440;
 
-/// Returns a volume that exposes one key of a Secret as a file. The whole directory is mounted, so that
-/// updates reach a running pod.
+/// Returns a volume that exposes one key of a Secret as a file.
+///
+/// Callers mount the whole volume rather than a `subPath`, so that updates reach a running pod.
 pub(super) fn secret_key(volume: &str, secret: &str, key: &str, file: &str) -> Volume {
     secret_items(volume, secret, Some(vec![item(key, file)]))
 }
 
-/// Returns a volume that exposes the given keys of a Secret as files of the same names. The pod does not
-/// start until all of the keys exist.
+/// Returns a volume that exposes each of the given keys of a Secret as a file.
+///
+/// The pod does not start until all of the keys exist.
 pub(super) fn secret_keys(volume: &str, secret: &str, keys: &[&str]) -> Volume {
     secret_items(volume, secret, Some(keys.iter().map(|key| item(key, key)).collect()))
 }

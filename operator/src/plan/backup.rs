@@ -1,4 +1,4 @@
-//! Plans the objects that take backups, and the restore.
+//! Plans the changes to a room's backup and restore objects.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::{
     validate::Room,
 };
 
-/// Maximum time that Kubernetes is expected to take to complete a Job after its container has succeeded.
+/// Maximum time to wait for Kubernetes to mark a Job as complete after its container has succeeded.
 const JOB_COMPLETION_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,13 +28,14 @@ pub struct BackupPlan {
     pub delete_service: Option<Target>,
     pub delete_network_policy: Option<Target>,
     pub delete_backup_job: Option<Target>,
-    /// Job to create in place of `delete_backup_job`, because Kubernetes does not repeat a scheduled run.
+    /// Job to create in place of the deleted backup Job, because the CronJob does not repeat a scheduled run.
     pub replacement_job: Option<Arc<Job>>,
     pub delete_restore_job: Option<Target>,
 }
 
-/// Returns whether the room's chat nodes must not start yet because a restore is pending or running. A
-/// restore that was removed from the spec may still be writing data.
+/// Returns whether a pending or running restore prevents the room's chat nodes from starting.
+///
+/// A running restore counts even if it was removed from the spec, because it may still be writing data.
 pub fn restore_blocks_startup(room: &Room, observed: &Observed) -> bool {
     let has_nodes = observed.objects.stateful_set.is_some() || observed.objects.deployment.is_some();
     let is_restore_running = observed
@@ -122,8 +123,10 @@ pub(super) fn plan(room: &Room, observed: &Observed, replicas: i32, now: Timesta
     }
 }
 
-/// Returns whether a backup Job has a result but cannot finish, because of a sidecar or a pod on a dead
-/// Kubernetes node. A stuck Job prevents the CronJob from starting the next backup.
+/// Returns whether a backup Job has succeeded or failed, but Kubernetes cannot mark it as finished.
+///
+/// The cause is a sidecar that keeps running, or a pod on a dead Kubernetes node. A stuck Job prevents the
+/// CronJob from starting the next backup.
 fn is_stuck_job(run: &JobRun, room: &Room, now: Timestamp) -> bool {
     let finished = run
         .pods
@@ -137,11 +140,12 @@ fn is_stuck_job(run: &JobRun, room: &Room, now: Timestamp) -> bool {
     !jobs::has_ended(&run.job) && (lingers || is_lost)
 }
 
-/// Returns a Job with the current spec to replace a backup Job with an outdated spec, which would otherwise
-/// block the schedule until its timeout.
+/// Returns a new Job to replace a backup Job that was created from an outdated template.
 ///
-/// Returns `None` if the Job is up to date, has finished, or is in its first attempt and writes to the
-/// current destination.
+/// The outdated Job would otherwise block the schedule until its timeout. Returns `None` if the Job:
+/// - is up to date,
+/// - has finished, or
+/// - is on its first attempt and writes to the current destination.
 fn replacement_job(run: &JobRun, cron_job: &CronJob) -> Option<Job> {
     let template = &cron_job.spec.job_template;
     let (old, new) = (&run.job.metadata, template.metadata.as_ref()?);

@@ -37,11 +37,12 @@ pub enum Bootstrap {
 pub enum VolumeFault {
     /// The room was bootstrapped earlier, but all of its volumes are empty.
     VolumesLost { id: String },
-    /// The member that was chosen to bootstrap the room was lost together with its volume.
+    /// The member that was chosen to bootstrap the Raft cluster has lost its volume.
     BootstrapMemberLost { member: String },
     /// Several PVCs were restored from backups, which may have been taken at different times.
     SeveralRestored { claims: Vec<String> },
-    /// The volumes of `pods` contain the data of a different Raft cluster, or of several clusters.
+    /// The volumes of `pods` contain data of another Raft cluster. `ids` lists all cluster IDs that were
+    /// found.
     VolumesMixed { ids: Vec<String>, pods: Vec<String> },
 }
 
@@ -63,19 +64,19 @@ pub(super) fn plan_bootstrap(
         let pods = others.map(|node| node.pod.name_any()).collect();
         Bootstrap::VolumeFault(VolumeFault::VolumesMixed { ids, pods })
     };
-    let empty = || all_volumes_are_empty(cluster_view, observed);
+    let all_empty = || all_volumes_are_empty(cluster_view, observed);
     if let Some(id) = unsafe_recovery::recovered_cluster(stateful, nodes) {
         return Bootstrap::Adopt { id };
     }
     match (&stateful.cluster_id, reported.len()) {
-        (Some(id), 0) if empty() => Bootstrap::VolumeFault(VolumeFault::VolumesLost { id: id.clone() }),
+        (Some(id), 0) if all_empty() => Bootstrap::VolumeFault(VolumeFault::VolumesLost { id: id.clone() }),
         (Some(id), 1..) if reported.iter().any(|reported| reported != id) => mixed(),
         (Some(_), _) => Bootstrap::NothingToDo,
         (None, 1) => Bootstrap::Adopt { id: reported.iter().map(|&id| id.to_owned()).collect() },
         (None, 2..) => mixed(),
         (None, 0) => match &stateful.bootstrap_member {
-            Some(member) => request_bootstrap(member, nodes, empty),
-            None => choose_bootstrap_member(nodes, empty),
+            Some(member) => request_bootstrap(member, nodes, all_empty),
+            None => choose_bootstrap_member(nodes, all_empty),
         },
     }
 }
@@ -87,15 +88,15 @@ fn stored_cluster_id<'a>(node: &ClusterNode<'a>) -> Option<&'a str> {
     (cluster.membership != Membership::Removed && !cluster.id.is_empty()).then_some(cluster.id.as_str())
 }
 
-fn choose_bootstrap_member(nodes: &[ClusterNode<'_>], empty: impl Fn() -> bool) -> Bootstrap {
+fn choose_bootstrap_member(nodes: &[ClusterNode<'_>], all_empty: impl Fn() -> bool) -> Bootstrap {
     let first = nodes.iter().find(|node| node.ordinal == 0 && node.is_active() && node.has_empty_volume());
     match first.and_then(ClusterNode::member_id) {
-        Some(member) if empty() => Bootstrap::Record { member: member.to_owned() },
+        Some(member) if all_empty() => Bootstrap::Record { member: member.to_owned() },
         _ => Bootstrap::NothingToDo,
     }
 }
 
-fn request_bootstrap(member: &str, nodes: &[ClusterNode<'_>], empty: impl Fn() -> bool) -> Bootstrap {
+fn request_bootstrap(member: &str, nodes: &[ClusterNode<'_>], all_empty: impl Fn() -> bool) -> Bootstrap {
     let chosen = nodes.iter().find(|node| node.member_id() == Some(member) && node.has_empty_volume());
     match chosen {
         Some(node) => Bootstrap::Request {
@@ -103,15 +104,16 @@ fn request_bootstrap(member: &str, nodes: &[ClusterNode<'_>], empty: impl Fn() -
             uid: node.pod.metadata.uid.clone().unwrap_or_default(),
             member: member.to_owned(),
         },
-        None if empty() && nodes.iter().any(|node| node.ordinal == 0 && node.member_id().is_some()) => {
+        None if all_empty() && nodes.iter().any(|node| node.ordinal == 0 && node.member_id().is_some()) => {
             Bootstrap::VolumeFault(VolumeFault::BootstrapMemberLost { member: member.to_owned() })
         }
         None => Bootstrap::NothingToDo,
     }
 }
 
-/// Returns whether every chat node reports an empty volume or has no volume yet. At least one running node
-/// must report an empty volume.
+/// Returns whether all of the room's volumes are known to be empty.
+///
+/// At least one running chat node must report an empty volume. Nodes that have no volume yet count as empty.
 fn all_volumes_are_empty(cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
     observed.objects.stateful_set.is_some()
         && cluster_view.nodes.iter().any(|node| node.has_empty_volume() && node.is_active())
@@ -133,8 +135,9 @@ pub(super) fn may_have_cluster_data(cluster_view: &ClusterView<'_>, observed: &O
     })
 }
 
-/// Returns whether a pod has a provisioned volume. A pending PVC counts if it is being restored from a
-/// backup, which can take a long time.
+/// Returns whether a pod has a provisioned volume.
+///
+/// A pending PVC also counts if it is being restored from a backup, since that can take a long time.
 pub(super) fn has_volume(pod: &str, observed: &Observed) -> bool {
     let claim = names::claim(pod);
     observed.claims.iter().any(|found| {

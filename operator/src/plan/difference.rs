@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::{build::hash, names, quantity};
 
-/// Annotates an object with its own hash.
+/// Returns the object with an annotation that contains a hash of its contents.
 pub(super) fn with_applied_hash<K>(mut object: Arc<K>) -> Arc<K>
 where
     K: Resource<DynamicType = ()> + Clone + serde::Serialize,
@@ -23,11 +23,12 @@ where
     object
 }
 
-/// Returns a hash of the values in `stored` if they differ from `desired`, or `None` if `stored` contains
-/// every desired value. `desired` must come from [`with_applied_hash`].
+/// Returns a hash that identifies how `stored` differs from `desired`, or `None` if there is no difference.
 ///
-/// If the hash is the same as after the previous apply, the API server caused the difference, and applying
-/// the object again would change nothing.
+/// Only the fields in `desired` are compared. `desired` must come from [`with_applied_hash`].
+///
+/// If the hash is the same as right after the previous apply, the API server caused the difference, for
+/// example through a mutating webhook. Applying the object again would then change nothing.
 pub fn mutation_hash<K: Resource + serde::Serialize>(desired: &K, stored: &K) -> Option<String> {
     let applied = desired.annotations().get(names::APPLIED_HASH_ANNOTATION);
     let json = |object: &K| serde_json::to_value(object).expect("objects have string keys");
@@ -66,9 +67,10 @@ fn contains_desired(found: &Value, desired: &Value) -> bool {
     }
 }
 
-/// Returns whether the list `found` contains every element of `desired`. Elements with a `name` are matched
-/// by name, so extra elements such as an injected sidecar are allowed. Other lists must match element by
-/// element.
+/// Returns whether the list `found` contains every element of `desired`.
+///
+/// Elements with a `name` are matched by name, so extra elements such as an injected sidecar are allowed.
+/// Other lists are compared element by element.
 fn list_contains_desired(found: &[Value], desired: &[Value]) -> bool {
     if are_named(desired) {
         return desired.iter().all(|desired| {
@@ -104,7 +106,7 @@ mod tests {
     use super::contains_desired;
 
     #[test]
-    fn defaults_of_the_api_server_are_no_difference() {
+    fn api_server_defaults_are_ignored() {
         let desired = json!({"spec": {"ports": [{"name": "irc", "port": 6667}], "x": null}});
         let found = json!({"spec": {"ports": [{"name": "irc", "port": 6667, "nodePort": 30000}], "y": 1}});
         assert!(contains_desired(&found, &desired));

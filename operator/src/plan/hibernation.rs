@@ -25,7 +25,7 @@ use crate::{
 /// Maximum time that hibernation waits for the pod of a new Job to start.
 const JOB_START_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
-/// The reason why a room that should hibernate cannot stop its pods yet.
+/// The reason why a room cannot hibernate (scale to zero) yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HibernationBlocker {
     /// The named PVC is marked for deletion, so stopping its pod would delete the volume.
@@ -54,8 +54,9 @@ pub fn find_blocker(observed: &Observed, now: Timestamp) -> Option<HibernationBl
     Some(HibernationBlocker::Job(run.job.name_any()))
 }
 
-/// Returns whether a Job is unfinished and likely to succeed. A Job that is failing or cannot start must not
-/// prevent hibernation.
+/// Returns whether a Job is running, or was just created, and has not failed so far.
+///
+/// Only these Jobs delay hibernation. A Job that is failing or cannot start must not block it.
 fn is_making_progress(run: &JobRun, now: Timestamp) -> bool {
     let is_over =
         run.has_succeeded() || jobs::is_failing(&run.job) || run.job.metadata.deletion_timestamp.is_some();
@@ -67,8 +68,10 @@ fn is_making_progress(run: &JobRun, now: Timestamp) -> bool {
     !is_over && !fails && (runs || is_new)
 }
 
-/// Returns whether the room's workloads should be scaled to zero. This is the case during hibernation, and
-/// while a waking StatefulSet waits for the current pod template.
+/// Returns whether the room's workloads should be scaled to zero.
+///
+/// This is the case while the room hibernates. A StatefulSet that is waking up also stays at zero until it
+/// has the current pod template.
 pub(super) fn should_stop_pods(room: &Room, observed: &Observed, now: Timestamp) -> bool {
     if room.hibernated {
         find_blocker(observed, now).is_none()
@@ -77,8 +80,9 @@ pub(super) fn should_stop_pods(room: &Room, observed: &Observed, now: Timestamp)
     }
 }
 
-/// Returns whether a hibernated StatefulSet would create its pods from an outdated template if it woke now.
-/// Updating the template before waking avoids a rollout.
+/// Returns whether the room has a hibernated StatefulSet whose pod template is outdated.
+///
+/// Updating the template before scaling back up avoids a rollout.
 fn has_outdated_template(room: &Room, observed: &Observed) -> bool {
     let set =
         observed.objects.stateful_set.as_deref().filter(|_| replicas_before_hibernation(observed).is_some());
@@ -103,8 +107,9 @@ pub fn replicas_before_hibernation(observed: &Observed) -> Option<i32> {
     workload.annotations.as_ref()?.get(names::AWAKE_REPLICAS_ANNOTATION)?.parse().ok()
 }
 
-/// Scales the workloads in `desired` to zero, and records their previous replica count in an annotation. The
-/// managed store is scaled down only after the chat nodes have stopped.
+/// Scales the workloads in `desired` to zero, and records their previous replica count in an annotation.
+///
+/// The operator-managed Valkey store is scaled down only after the chat nodes have stopped.
 pub(super) fn stop_pods(room: &Room, desired: &mut Objects, observed: &Observed, now: Timestamp) {
     let found = &observed.objects;
     let has_workload = found.stateful_set.is_some() || found.deployment.is_some();
@@ -135,11 +140,10 @@ fn record_replicas(workload: &mut impl Resource, replicas: i32) {
     workload.annotations_mut().insert(names::AWAKE_REPLICAS_ANNOTATION.into(), replicas.to_string());
 }
 
-/// Returns the replica count that the StatefulSet needs after hibernation to have a pod for every Raft
-/// member.
+/// Returns the replica count needed after hibernation so that every Raft member has a pod.
 ///
-/// While the StatefulSet is running, `planned` covers every member, but is capped because it may include
-/// nodes that were never started. Otherwise, every existing PVC is assumed to belong to a member.
+/// If the StatefulSet is running, the result is `planned`, capped to exclude nodes that were never started.
+/// Otherwise, every existing PVC is assumed to belong to a member.
 fn replicas_for_all_members(room: &Room, planned: i32, observed: &Observed) -> i32 {
     let ordinals =
         observed.claims.iter().filter_map(|claim| names::claim_ordinal(&room.name, &claim.name_any()));
@@ -150,8 +154,9 @@ fn replicas_for_all_members(room: &Room, planned: i32, observed: &Observed) -> i
     }
 }
 
-/// Returns a hibernation notice for each reachable chat node, or no notices if the workload is already
-/// hibernated.
+/// Returns a notification of the upcoming hibernation for each reachable chat node.
+///
+/// The result is empty if the workload is already hibernated.
 pub(super) fn notices(observed: &Observed) -> Vec<HibernationNotice> {
     if replicas_before_hibernation(observed).is_some() {
         return Vec::new();

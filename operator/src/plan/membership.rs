@@ -31,11 +31,14 @@ pub struct ScalePlan {
     pub step: Option<Step>,
     /// The reason why the current membership change has to wait, if any.
     pub blocked_by: Option<String>,
-    /// Explains why the room cannot scale down, if its history would not fit on the remaining nodes. This
-    /// state may persist, so it does not block other operations such as rollouts.
+    /// Message explaining that a scale-down is impossible because the remaining nodes have too little disk
+    /// space.
+    ///
+    /// This state may persist, so it does not block other operations such as rollouts.
     pub insufficient_space: Option<String>,
-    /// Ordinals of pods that are stuck on a dead Kubernetes node and whose chat nodes have already been
-    /// replaced. No operation waits for these pods.
+    /// Ordinals of pods that are stuck on a dead Kubernetes node and have already been replaced.
+    ///
+    /// Rollouts and restarts do not wait for these pods.
     pub abandoned_ordinals: Vec<i32>,
 }
 
@@ -63,24 +66,20 @@ pub(super) fn scale_plan(
     let target = target_replicas(stateful, cluster_view, observed, &lost, desired, now);
     let planner = MembershipPlanner { stateful, observed, cluster_view, desired, target };
     let replicas = planner.required_replicas();
-    let lack_of_space = planner.insufficient_space();
-    let NextChange { step, blocked_by } = planner.step(&lost, replicas, lack_of_space.is_none());
+    let insufficient_space = planner.insufficient_space();
+    let NextChange { step, blocked_by } = planner.step(&lost, replicas, insufficient_space.is_none());
     let is_abandoned = |node: &&ClusterNode<'_>| {
         pods::is_lost(node.pod, now) && was_replaced(node, stateful, cluster_view, observed, now)
     };
-    let written_off = cluster_view.nodes.iter().filter(is_abandoned).map(|node| node.ordinal).collect();
-    ScalePlan {
-        replicas,
-        target,
-        step,
-        blocked_by,
-        insufficient_space: lack_of_space,
-        abandoned_ordinals: written_off,
-    }
+    let abandoned_ordinals =
+        cluster_view.nodes.iter().filter(is_abandoned).map(|node| node.ordinal).collect();
+    ScalePlan { replicas, target, step, blocked_by, insufficient_space, abandoned_ordinals }
 }
 
-/// Returns the members that are not alive and whose pods have been unavailable for long enough to be
-/// replaced, for example because their Kubernetes node is down.
+/// Returns the dead Raft members that are due for replacement.
+///
+/// A member is due once its pod has been terminating or unschedulable for `stateful.replace_after`, for
+/// example because its Kubernetes node is down.
 fn lost_members<'a>(stateful: &Stateful, cluster_view: &ClusterView<'a>, now: Timestamp) -> Vec<&'a Member> {
     let is_lost = |member: &&Member| {
         let node = cluster_view.ordinal_of(member).and_then(|ordinal| cluster_view.node(ordinal));
@@ -94,11 +93,10 @@ fn is_replacement_due(node: &ClusterNode<'_>, stateful: &Stateful, now: Timestam
     pods::replacement_due_at(node.pod, stateful.replace_after).is_some_and(|at| at <= now)
 }
 
-/// Returns the replica count that gives the room `desired` available chat nodes, by adding a replica for each
-/// node that is being replaced or was replaced.
+/// Returns the replica count that is needed to have `desired` available chat nodes.
 ///
-/// At most `stateful.tolerate` lost members are replaced. With more losses, the cluster cannot admit a new
-/// member.
+/// One replica is added for each unavailable node. At most `stateful.tolerate` of the `lost` members are
+/// replaced, because the Raft cluster cannot admit a new member after more losses.
 fn target_replicas(
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,
@@ -126,8 +124,14 @@ fn target_replicas(
     ordinal
 }
 
-/// Returns whether a chat node is unavailable and not a Raft member, either because another node has replaced
-/// it or because it cannot join with its volume. A node whose pod was never scheduled does not count.
+/// Returns whether a chat node is not a Raft member and its pod is unavailable.
+///
+/// Another node must run in its place. A pod is unavailable if it is:
+/// - unschedulable, and its volume is on a tainted or deleted Kubernetes node;
+/// - due for replacement, and the operator may not read the Kubernetes node that has its volume; or
+/// - due for replacement and terminating.
+///
+/// Returns `false` while the Raft membership is unknown.
 fn was_replaced(
     node: &ClusterNode<'_>,
     stateful: &Stateful,
@@ -140,7 +144,7 @@ fn was_replaced(
     let claim = names::claim(&node.pod.name_any());
     let is_due = is_replacement_due(node, stateful, now);
     let is_unavailable = match observed.volume_hosts.get(&claim).map(|host| &host.state) {
-        // The volume is left over from when the room was larger, so there is no reason to wait.
+        // No need to wait: a non-member's volume is left over, for example from when the room was larger.
         Some(KubernetesNodeState::Tainted { .. } | KubernetesNodeState::Gone) => true,
         Some(KubernetesNodeState::Forbidden) => is_due,
         Some(KubernetesNodeState::Schedulable) | None => is_due && !node.is_active(),
@@ -148,8 +152,9 @@ fn was_replaced(
     cluster_view.directory_report.is_some() && !is_member() && is_unavailable
 }
 
-/// The next Raft membership change, and the reason why a change has to wait. Both can be set, since a
-/// cleanup step can run while a scale-down is blocked.
+/// The next Raft membership change, and the reason why a change is blocked.
+///
+/// Both can be set, because a cleanup step can run while a scale-down is blocked.
 #[derive(Default)]
 struct NextChange {
     step: Option<Step>,
@@ -180,9 +185,9 @@ impl MembershipPlanner<'_> {
 
     /// Returns the replica count to set on the StatefulSet.
     ///
-    /// The count covers every ordinal that may belong to a Raft member, so that a manually removed pod is
-    /// recreated. It also covers the ordinal of a restored volume, even if the room later scales down below
-    /// that ordinal.
+    /// The count is high enough for:
+    /// - every pod that may be a Raft member, so that a manually removed pod is recreated;
+    /// - the pod of a volume that was restored from a backup, even if the room later scales down again.
     fn required_replicas(&self) -> i32 {
         let nodes = &self.cluster_view.nodes;
         let after_last = nodes.iter().map(|node| node.ordinal + 1).max().unwrap_or_default();
@@ -216,9 +221,10 @@ impl MembershipPlanner<'_> {
             .fold(self.target, i32::max)
     }
 
-    /// Returns whether the Raft membership is known well enough to scale down. Either the directory shard's
-    /// leader reports it or the room is not bootstrapped, and the operator is not still connecting to any
-    /// node.
+    /// Returns whether the Raft membership is known well enough to scale down.
+    ///
+    /// The membership is known if the directory shard's leader reports it, or if the room is not bootstrapped
+    /// yet. Returns `false` while the operator is still connecting to a chat node.
     fn may_scale_down(&self) -> bool {
         let nodes = &self.cluster_view.nodes;
         let is_not_bootstrapped = self.cluster_id().is_none()
@@ -236,27 +242,28 @@ impl MembershipPlanner<'_> {
             || self.observed.claims.iter().any(|found| found.name_any() == claim)
     }
 
-    /// Returns the next membership change. Removing dead members takes priority over scaling down, which
-    /// takes priority over cleanup.
+    /// Returns the next Raft membership change.
+    ///
+    /// Dead members are removed first. Scaling down comes next, and cleanup last.
     fn step(&self, lost: &[&Member], replicas: i32, history_fits: bool) -> NextChange {
         if self.cluster_view.directory_report.is_none() {
             let blocked_by = (replicas > self.target).then(|| {
-                "the members of the room are not known: the directory has no leader that a majority of its \
-                 voters confirms"
+                "the room's Raft membership is unknown, because the directory shard has no leader that is \
+                 confirmed by a quorum"
                     .into()
             });
             return NextChange { step: None, blocked_by };
         }
         let without_volume = self.members_without_volume().find(|member| self.is_dead_and_removable(member));
-        let removal = without_volume.and_then(|member| self.remove_member(member, "its volume is gone"));
+        let removal = without_volume.and_then(|member| self.remove_member(member, "its volume was lost"));
         if let Some(step) = removal.or_else(|| self.remove_replaced_member(lost)) {
             return NextChange { step: Some(step), blocked_by: None };
         }
         if let Some(member) = self.members_without_volume().next() {
             let name = &member.name;
             let blocked_by = format!(
-                "the volume of node {name} is gone, and without it a shard has no majority of its voters. Restore the \
-                 volume, or bring the other nodes back"
+                "the volume of node {name} was lost, and a shard has no quorum without that node. Restore the \
+                 volume, or bring the other nodes back online"
             );
             return NextChange::blocked(blocked_by);
         }
@@ -270,8 +277,10 @@ impl MembershipPlanner<'_> {
         }
     }
 
-    /// Returns the members that have lost their volume: the pod has restarted with an empty volume, or
-    /// neither the pod nor its PVC exists any more.
+    /// Returns the Raft members that have lost their volume.
+    ///
+    /// A volume is lost if its pod has restarted with an empty volume, or if both the pod and its PVC are
+    /// gone.
     fn members_without_volume(&self) -> impl Iterator<Item = &Member> {
         let is_gone = |member: &&Member| {
             let Some(ordinal) = self.cluster_view.ordinal_of(member) else { return false };
@@ -295,11 +304,12 @@ impl MembershipPlanner<'_> {
         if !has_replacement {
             return None;
         }
-        self.remove_member(member, "its Kubernetes node is not answering, and another node has replaced it")
+        self.remove_member(member, "its Kubernetes node is unreachable, and another node has replaced it")
     }
 
-    /// Returns whether a member is dead and can be removed: it is not alive, it is not already leaving, and
-    /// every shard keeps its quorum without it.
+    /// Returns whether a Raft member is dead and can be removed without any shard losing its quorum.
+    ///
+    /// Returns `false` for a member that is already leaving.
     fn is_dead_and_removable(&self, member: &Member) -> bool {
         !self.cluster_view.is_alive(member)
             && !member.leaving
@@ -328,8 +338,10 @@ impl MembershipPlanner<'_> {
         surplus
     }
 
-    /// Returns an explanation if the message history would not fit on the nodes that remain after a
-    /// scale-down. The final size of the room is checked before the first member is removed.
+    /// Returns an error message if the chat history would not fit on the nodes that remain after a
+    /// scale-down.
+    ///
+    /// The final node count is checked before the first member is removed.
     fn insufficient_space(&self) -> Option<String> {
         let surplus = self.surplus_members();
         let next = *surplus.first()?;
@@ -338,8 +350,9 @@ impl MembershipPlanner<'_> {
         Some(format!("node {} cannot be removed: {why}", next.name))
     }
 
-    /// Plans the removal of the surplus member with the highest ordinal. The removal waits until every shard
-    /// is fully replicated without that member.
+    /// Plans the next step of a scale-down, which removes the Raft member with the highest ordinal.
+    ///
+    /// The removal waits until every shard is fully replicated without that member.
     fn scale_down(&self, history_fits: bool) -> NextChange {
         let members = self.cluster_view.members();
         if let Some(member) = members.iter().find(|member| member.leaving) {
@@ -365,15 +378,15 @@ impl MembershipPlanner<'_> {
         };
         let cannot_remove =
             |why: String| NextChange::blocked(format!("node {} cannot be removed yet: {why}", member.name));
-        let left = self.alive_member_count() - usize::from(self.cluster_view.is_alive(member));
-        if left < usize::try_from(self.desired).unwrap_or_default() {
-            let why = format!("only {left} of {} members would be left", self.desired);
+        let remaining = self.alive_member_count() - usize::from(self.cluster_view.is_alive(member));
+        if remaining < usize::try_from(self.desired).unwrap_or_default() {
+            let why = format!("only {remaining} of the {} desired members would remain", self.desired);
             return cannot_remove(why);
         }
         match self.cluster_view.redundancy_gap(self.stateful, Some(&member.id)) {
             Some(why) => cannot_remove(why),
             None => {
-                let step = self.remove_member(member, "the room needs fewer nodes now");
+                let step = self.remove_member(member, "the room is scaling down");
                 NextChange { step, blocked_by: None }
             }
         }
@@ -390,8 +403,9 @@ impl MembershipPlanner<'_> {
         })
     }
 
-    /// Returns the chat node to which a member removal request is sent. Any member other than `removed` can
-    /// handle the request, but the directory shard's leader is preferred.
+    /// Returns the chat node that should receive the request to remove the member with ID `removed`.
+    ///
+    /// Any other member can handle the request, but the directory shard's leader is preferred.
     fn removal_recipient(&self, removed: &str) -> Option<&ClusterNode<'_>> {
         let is_member = |node: &&ClusterNode<'_>| {
             node.membership() == Some(Membership::Member) && node.member_id().is_some_and(|id| id != removed)
@@ -402,8 +416,9 @@ impl MembershipPlanner<'_> {
         nodes.iter().filter(is_member).find(leads).or_else(|| nodes.iter().find(is_member))
     }
 
-    /// Returns a step that restarts a chat node that was removed from the cluster but is needed again. The
-    /// node restarts with an empty volume and asks to join.
+    /// Returns a step that restarts a chat node that was removed from the Raft cluster but is needed again.
+    ///
+    /// The node restarts with an empty volume and joins as a new member.
     fn restart_removed(&self, replicas: i32) -> Option<Step> {
         let node = self.cluster_view.nodes.iter().find(|node| {
             let is_unreferenced =
@@ -440,7 +455,7 @@ impl MembershipPlanner<'_> {
             }
             names::claim_ordinal(&self.cluster_view.room, &claim.name_any()).is_some_and(is_unused)
         })?;
-        let because = "no member uses it any more".into();
+        let because = "no Raft member uses it any more".into();
         Some(Step::DeleteClaim { target: Target::from_object(claim.as_ref()), because })
     }
 }

@@ -53,11 +53,14 @@ pub use stateful_view::StatefulView;
 /// The changes that one reconcile applies to a room.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// Whether to create the managed store's Secret if it is missing. The Secret is never read, so
-    /// the operator tries to create it whenever a pod may be waiting for it.
+    /// Whether to create the Secret of the operator-managed Valkey store if it is missing.
+    ///
+    /// The operator never reads Secrets, so it attempts the creation whenever a pod may be waiting for the
+    /// Secret.
     pub create_missing_secret: bool,
-    /// Whether to make the room the owner of the managed store's Secret. This is needed when the room adopts
-    /// the store of an earlier room.
+    /// Whether to make this room the owner of the Valkey store's Secret.
+    ///
+    /// This is needed when a recreated room takes over the store of a deleted room.
     pub adopt_secret: bool,
     /// The certificate Secrets to write, if any.
     pub certificates: Option<CertificateWrite>,
@@ -71,19 +74,23 @@ pub struct Plan {
     pub step: Option<Step>,
     /// Annotations to add to PVCs so that GitOps tools do not prune them.
     pub claim_annotations: Vec<ClaimAnnotations>,
-    /// The room's ConfigMap and the serialized [`data_record`] (used to detect data loss) to store in it.
+    /// The ConfigMap to update, and the serialized [`data_record`] to store in it for detecting data loss.
+    ///
     /// `None` if the stored copy is up to date or there is nothing to store.
     pub copy_data_record: Option<(Target, String)>,
     /// Pods to annotate so that the kubelet refreshes their mounted configuration file.
     pub config_refreshes: Vec<settings::ConfigRefresh>,
     /// Requests that ask chat nodes to move some of their clients to other nodes.
     pub relocations: Vec<Relocation>,
-    /// Hibernation notices to send to the chat nodes before the objects are written.
+    /// Notifications that tell the chat nodes that they are about to be stopped for hibernation. They are
+    /// sent before the objects are written.
     pub hibernation_notices: Vec<hibernation::HibernationNotice>,
 }
 
-/// How to write the room's certificate Secrets. The operator never reads Secrets, so the ConfigMap records a
-/// hash of the Secrets that were last applied.
+/// The write operation to perform on the room's certificate Secrets.
+///
+/// The operator never reads Secrets. It detects changes with a hash of the last applied Secrets, which is
+/// stored in the ConfigMap.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CertificateWrite {
     /// Apply these Secrets, because they differ from the last applied version.
@@ -92,11 +99,13 @@ pub enum CertificateWrite {
     CreateMissing(Vec<Secret>),
 }
 
-/// A disruptive action, such as deleting a pod. Each step identifies the exact object that it was planned
-/// for, so that acting on a stale cache is harmless.
+/// A disruptive action, such as deleting a pod.
+///
+/// Each step identifies the exact object that it was planned for, so acting on a stale cache is harmless.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// Send the bootstrap request to the Raft member that is recorded in the room's status.
+    /// Ask the chat node in `pod` to bootstrap the Raft cluster. Its `member` ID is already recorded in the
+    /// room's status.
     Bootstrap { pod: String, uid: String, member: String },
     /// Ask the chat node in `pod` to remove `member` from the room's Raft membership.
     RemoveMember { pod: String, uid: String, member: String, name: String, because: String },
@@ -108,32 +117,35 @@ pub enum Step {
         request: contract::status::UnsafeRecoveryRequest,
         loss: contract::status::QuorumLoss,
     },
-    /// Delete the pod of a node that was removed from the room but is desired again. The restarted
-    /// node joins as a new member.
+    /// Delete the pod of a chat node that was removed from the Raft cluster but is needed again. The
+    /// restarted node joins as a new member.
     RestartRemoved { target: Target },
     /// Delete a PVC that no Raft member uses any more.
     DeleteClaim { target: Target, because: String },
-    /// Label a temporary replacement pod, so that it no longer prevents the room's other pods from being
-    /// scheduled on its Kubernetes node.
+    /// Label a pod as a temporary replacement, so that the scheduler ignores it when spreading the room's
+    /// other pods.
     MarkAdditional { target: Target },
-    /// Annotate a PVC that was restored from a backup, to record that a Raft member has since used it.
+    /// Annotate a PVC that was restored from a backup, to record that a Raft member is using it.
     MarkRestored { target: Target },
-    /// Delete a pod that has an outdated revision and cannot become ready, since it delays its own
-    /// replacement.
+    /// Delete an outdated pod that cannot become ready, so that it is recreated from the current template.
     DeleteStuckPod { target: Target, because: String },
-    /// Delete a pod so that its chat node restarts with the current configuration. Used for a changed failure
-    /// tolerance, a configuration file that the node failed to reload, or a pod template that Kubernetes does
-    /// not roll out.
+    /// Delete a pod so that its chat node restarts with the current configuration.
+    ///
+    /// This is used when:
+    /// - the number of tolerated node failures has changed,
+    /// - the node has failed to reload its configuration file, or
+    /// - Kubernetes does not roll out the new pod template.
     RestartNode { target: Target },
-    /// Set the pod deletion costs that tell Kubernetes which pods to stop first. The replica count is lowered
-    /// only afterwards.
+    /// Set pod deletion costs before a scale-down, so that Kubernetes removes the pods with the fewest
+    /// clients first.
     SetDeletionCosts { deletion_costs: Vec<DeletionCost> },
     /// Raise the storage request of a PVC to `size`.
     ExpandVolume { target: Target, size: String },
-    /// Lower the storage request of a PVC to `size`, withdrawing an expansion that was not fulfilled.
+    /// Cancel a volume expansion that has not completed, by lowering the PVC's storage request to `size`.
     WithdrawExpansion { target: Target, size: String },
-    /// Update the owner references of PVCs, which decide whether the PVCs are deleted with the room. The room
-    /// is removed as an owner if `keep` is true, and added otherwise.
+    /// Update the owner references of PVCs, which determine whether the PVCs are deleted with the room.
+    ///
+    /// The room is removed as an owner if `keep` is true, and added otherwise.
     SetClaimOwners { claims: Vec<ClaimOwners>, keep: bool },
     /// Delete the StatefulSet but orphan its pods, so that the StatefulSet can be recreated.
     ReplaceStatefulSet { target: Target, because: RecreateReason },
@@ -158,8 +170,8 @@ pub struct ClaimAnnotations {
 pub enum RecreateReason {
     /// The storage size in the volume claim template has changed, and that template is immutable.
     ClaimSize,
-    /// `pod` cannot become ready with the previous pod template, which the StatefulSet keeps using for pods
-    /// that the rollout has not reached.
+    /// `pod` cannot become ready with the previous pod template. Recreating the StatefulSet discards that
+    /// template.
     OldTemplate { pod: String },
 }
 
@@ -197,7 +209,7 @@ const DEFAULT_STATELESS_REPLICAS: i32 = 1;
 /// Plans the changes that bring a room closer to its spec. `view` is `None` for a stateless room.
 pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, now: Timestamp) -> Plan {
     let set_claim_owners = storage::set_claim_owners(room, view, observed, now);
-    let protect_claims = storage::unprotected_claims(room, observed, now);
+    let claim_annotations = storage::unprotected_claims(room, observed, now);
     let changed_record = room
         .data_record
         .clone()
@@ -209,7 +221,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
     if is_on_hold {
         // Volumes that are to be retained must be safe even if the room is deleted now.
         let step = set_claim_owners.filter(|step| matches!(step, Step::SetClaimOwners { keep: true, .. }));
-        return Plan { step, claim_annotations: protect_claims, copy_data_record, ..Plan::default() };
+        return Plan { step, claim_annotations, copy_data_record, ..Plan::default() };
     }
     let WorkloadPlan { replicas, partition, step } = match view {
         Some(view) => plan_stateful_workload(room, view, observed),
@@ -219,9 +231,9 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         }
     };
     let secrets = build::certificate_secrets(room, now);
-    let control = build::hash(&secrets);
+    let certificates_hash = build::hash(&secrets);
     let applied = observed.objects.config_map.as_deref().and_then(build::certificates_hash);
-    let certificates = if applied != Some(control.as_str()) {
+    let certificates = if applied != Some(certificates_hash.as_str()) {
         Some(CertificateWrite::Apply(secrets))
     } else {
         let mut backup_pods =
@@ -230,7 +242,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
             .then_some(CertificateWrite::CreateMissing(secrets))
     };
     let build_inputs = BuildInputs {
-        certificates_hash: control,
+        certificates_hash,
         revision: settings::revision(room, observed.objects.config_map.as_deref(), now),
         claim_template_size: storage::template_size(room, observed),
         limits_store_cpu: needs_store_cpu_limit(room, observed),
@@ -288,7 +300,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
                 .unwrap_or(initial_replicas)
         }),
         step,
-        claim_annotations: protect_claims,
+        claim_annotations,
         copy_data_record,
         config_refreshes: settings::due_refreshes(observed, now),
         relocations,
@@ -322,11 +334,13 @@ fn plan_stateful_workload(room: &Room, view: &StatefulView<'_>, observed: &Obser
     }
 }
 
-/// Returns whether to set a CPU limit on the managed store. The limit is added once a ResourceQuota requires
-/// it, and then stays. It is not set by default because it could exceed what a LimitRange allows.
+/// Returns whether to set a CPU limit on the operator-managed Valkey store.
+///
+/// The limit is added once a ResourceQuota requires it, and is never removed. It is not set by default,
+/// because it could exceed the maximum of a LimitRange.
 fn needs_store_cpu_limit(room: &Room, observed: &Observed) -> bool {
-    let is_demanded = |why: &String| why.contains("must specify") && why.contains("limits.cpu");
-    observed.pod_creation_errors.get(&names::store(&room.name)).is_some_and(is_demanded)
+    let requires_cpu_limit = |error: &String| error.contains("must specify") && error.contains("limits.cpu");
+    observed.pod_creation_errors.get(&names::store(&room.name)).is_some_and(requires_cpu_limit)
         || observed
             .objects
             .store_stateful_set
@@ -338,7 +352,9 @@ fn node_waits_for_volumes(observed: &Observed) -> bool {
     observed.pods.iter().any(|pod| pods::waits_for_volumes(pod))
 }
 
-/// Returns whether a pod is waiting, or is about to wait, for the managed store's Secret.
+/// Returns whether the Secret of the operator-managed Valkey store may be missing.
+///
+/// This is assumed if the store has not been created yet, or if a pod is waiting for its volumes.
 fn secret_may_be_missing(room: &Room, observed: &Observed) -> bool {
     let pod_waits = || {
         node_waits_for_volumes(observed) || observed.store_pods.iter().any(|pod| pods::waits_for_volumes(pod))
@@ -346,8 +362,10 @@ fn secret_may_be_missing(room: &Room, observed: &Observed) -> bool {
     room.managed_store().is_some() && (observed.objects.store_stateful_set.is_none() || pod_waits())
 }
 
-/// Returns whether the room should take ownership of the managed store's Secret. A Secret left by an earlier
-/// room may have no owner, or may be about to be deleted with that room.
+/// Returns whether the room should take ownership of the Valkey store's Secret.
+///
+/// A Secret left by an earlier room with the same name may have no owner, or may be about to be
+/// garbage-collected.
 fn should_adopt_secret(room: &Room, observed: &Observed) -> bool {
     match &observed.objects.store_stateful_set {
         Some(store) => store.owner_references().is_empty(),

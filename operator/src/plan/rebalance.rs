@@ -26,13 +26,15 @@ pub struct Relocation {
     pub pod: String,
     pub uid: String,
     pub request: MoveClientsRequest,
-    /// Whether the request can be sent now, because every pod has been ready for long enough to receive the
-    /// reconnecting clients.
+    /// Whether the request can be sent now. This is true once all pods have been ready long enough for the
+    /// Service to route to them.
     pub is_due: bool,
 }
 
-/// Returns a relocation request for each chat node that has too many clients. Returns no requests during
-/// scaling or a rollout, because clients could be moved to a node that is about to stop.
+/// Returns a request to move clients for each chat node that has more than its share.
+///
+/// The result is empty during scaling or a rollout, because clients could be moved to a node that is about to
+/// stop.
 pub(super) fn relocations(
     room: &Room,
     observed: &Observed,
@@ -55,10 +57,12 @@ pub(super) fn relocations(
     let clients: Option<Vec<u32>> = statuses.iter().map(|status| status.movable).collect();
     let Some(clients) = clients else { return Vec::new() };
     let loads = statuses.iter().map(|status| (status.connections, status.is_overrun));
-    let refusals = Saturation::from_nodes(loads, room.config.limits.max_connections);
+    let saturation = Saturation::from_nodes(loads, room.config.limits.max_connections);
     let ready_for = pods.iter().filter_map(|pod| Some(now.duration_since(pods::ready_since(pod)?))).min();
     let has_new_node = ready_for.is_some_and(|time| time.as_secs_f64() < REBALANCE_INTERVAL.as_secs_f64());
-    let Some(keep) = autoscaler::clients_to_keep(&clients, refusals, has_new_node) else { return Vec::new() };
+    let Some(keep) = autoscaler::clients_to_keep(&clients, saturation, has_new_node) else {
+        return Vec::new();
+    };
     let is_due = ready_for.is_none_or(|time| time >= ROUTING_DELAY);
     let above = pods.into_iter().zip(clients).filter(|(_, clients)| *clients > keep);
     above
@@ -111,8 +115,8 @@ mod tests {
         validate(&chat_room, &Observed::default(), &testing::defaults()).unwrap()
     }
 
-    /// Returns an observation with one ready pod for each client count in `clients`, all at the same
-    /// revision.
+    /// Returns an observed state with one ready pod for each client count in `clients`. All pods have the
+    /// same revision.
     fn nodes(clients: &[u32]) -> Observed {
         let mut observed = Observed::default();
         for (n, movable) in clients.iter().enumerate() {
@@ -142,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn pod_on_a_dead_kubernetes_node_does_not_keep_clients_from_moving() {
+    fn pod_on_a_dead_kubernetes_node_does_not_block_rebalancing() {
         let mut observed = nodes(&[100, 0, 0]);
         let lost = Arc::make_mut(&mut observed.pods[2]);
         lost.metadata.deletion_timestamp =
@@ -159,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_above_their_share_send_clients_away() {
+    fn nodes_above_their_share_move_clients() {
         let from = |n: u32, keep, rate| (format!("lounge-{n}"), keep, rate);
         assert_eq!(moved(&[40, 40, 0, 0], 500), [from(0, 4, 50), from(1, 4, 50)]);
         assert_eq!(moved(&[1_300, 1_000, 700], 500), [from(0, 1_000, 75)]);
@@ -168,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_moved_while_the_nodes_change() {
+    fn no_clients_are_moved_during_scaling_or_rollouts() {
         let clients = [900, 0];
         assert_eq!(relocations(&room(500), &nodes(&clients), 2, now()).len(), 1);
         assert_eq!(relocations(&room(0), &nodes(&clients), 2, now()), [], "turned off");
@@ -183,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_node_is_relieved_unless_the_room_is_full() {
+    fn clients_move_off_a_full_node_unless_all_nodes_are_full() {
         let mut room = room(500);
         room.config.limits.max_connections = 40;
         let moving = |loads: [(u32, u32); 3]| {
@@ -201,11 +205,11 @@ mod tests {
         };
         assert_eq!(moving([(39, 39), (28, 28), (25, 25)]), 0, "even enough");
         assert_ne!(moving([(40, 40), (28, 28), (25, 25)]), 0);
-        assert_eq!(moving([(40, 40), (40, 5), (39, 5)]), 0, "others would take the places");
+        assert_eq!(moving([(40, 40), (40, 5), (39, 5)]), 0, "other clients would take the freed slots");
     }
 
     #[test]
-    fn clients_wait_until_they_would_find_the_new_node() {
+    fn relocation_waits_until_the_service_routes_to_the_new_node() {
         let mut observed = nodes(&[900, 0]);
         let ready = json!([{"type": "Ready", "status": "True", "lastTransitionTime": now()}]);
         let new = Arc::make_mut(&mut observed.pods[1]).status.as_mut().unwrap();

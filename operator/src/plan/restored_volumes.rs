@@ -37,8 +37,10 @@ pub(super) fn ordinals(room: &str, observed: &Observed) -> Vec<i32> {
         .collect()
 }
 
-/// Returns the names of the restored PVCs if the room is about to start with more than one, which is unsafe.
-/// Returns `None` otherwise.
+/// Returns the names of the PVCs that were restored from backups, if the room is about to start with more
+/// than one.
+///
+/// Starting would be unsafe, because the backups may have been taken at different times.
 pub(super) fn conflicting_claims(observed: &Observed) -> Option<Vec<String>> {
     let set = observed.objects.stateful_set.as_ref();
     let is_starting = observed.pods.is_empty() && set.is_none_or(|set| set.spec.replicas == Some(0));
@@ -46,8 +48,9 @@ pub(super) fn conflicting_claims(observed: &Observed) -> Option<Vec<String>> {
     (is_starting && claims.len() > 1).then_some(claims)
 }
 
-/// Returns a step that marks a restored PVC as used once its chat node is a Raft member. A marked PVC no
-/// longer counts as restored, so the room can later restart with it and other PVCs.
+/// Returns a step that marks a PVC restored from a backup as used, once its chat node is a Raft member.
+///
+/// A marked PVC is treated like any other PVC, so it does not prevent the room from restarting later.
 pub(super) fn step(stateful: &Stateful, cluster_view: &ClusterView<'_>, observed: &Observed) -> Option<Step> {
     if !cluster_view.all_shards_have_leader(stateful) {
         return None;

@@ -15,27 +15,29 @@ use crate::{
     validate::Backup,
 };
 
-/// Returns the backup settings to use for the CronJob. If `wanted` reduces the retention, the CronJob's
-/// current retention is kept until the grace period expires.
-pub(super) fn effective_backup(wanted: &Backup, found: Option<&CronJob>, now: Timestamp) -> Backup {
-    let mut backup = wanted.clone();
+/// Returns the backup settings to use for the CronJob.
+///
+/// If `desired` reduces the retention, the existing CronJob's retention is kept until the grace period
+/// expires.
+pub(super) fn effective_backup(desired: &Backup, found: Option<&CronJob>, now: Timestamp) -> Backup {
+    let mut backup = desired.clone();
     let Some(found) = found else { return backup };
     let keep = flag_value(found, KEEP_FLAG).and_then(|text| text.parse::<u32>().ok()).unwrap_or_default();
     let keep_for = flag_value(found, KEEP_FOR_FLAG).and_then(|text| text.parse::<Span>().ok());
-    if keep <= wanted.spec.keep && keep_for <= wanted.keep_for {
+    if keep <= desired.spec.keep && keep_for <= desired.keep_for {
         return backup;
     }
     let keep_for_text =
-        wanted.keep_for.map_or_else(|| "no keepFor".to_owned(), |span| format!("keepFor {span}"));
-    let lowered_to = format!("keep {} and {keep_for_text}", wanted.spec.keep);
+        desired.keep_for.map_or_else(|| "no keepFor".to_owned(), |span| format!("keepFor {span}"));
+    let lowered_to = format!("keep {} and {keep_for_text}", desired.spec.keep);
     // Each new value waits for the full grace period. Lengthening the period extends the deadline. Shortening
     // it has no effect, because the shorter value may be a typo.
     let earlier = pending_reduction(found).filter(|earlier| earlier.description == lowered_to);
     let (since, deadline) = earlier.map_or((now, now), |earlier| (earlier.since, earlier.deadline));
-    let deadline = deadline.max(since + wanted.grace_period.as_duration());
+    let deadline = deadline.max(since + desired.grace_period.as_duration());
     if now < deadline {
-        backup.spec.keep = keep.max(wanted.spec.keep);
-        backup.keep_for = keep_for.max(wanted.keep_for);
+        backup.spec.keep = keep.max(desired.spec.keep);
+        backup.keep_for = keep_for.max(desired.keep_for);
         backup.lowered_retention = Some(format!("{deadline:.0} {since:.0} {lowered_to}"));
     }
     backup

@@ -27,12 +27,11 @@ use crate::{
     validate::Stateful,
 };
 
-/// Returns a step that unblocks a stalled StatefulSet rollout, if one is needed. Deployments do not need
-/// this.
+/// Returns a step that unblocks a stalled StatefulSet rollout, if one is needed.
 ///
-/// The usual step deletes an unready pod with an outdated revision. That pod serves no clients, and some
-/// versions of the StatefulSet controller wait for it instead of replacing it. Fixing the spec is then enough
-/// to recover from a bad image.
+/// Usually, the step deletes an outdated pod that is not ready. Some versions of the StatefulSet controller
+/// wait for such a pod instead of replacing it. The pod serves no clients, and deleting it lets users recover
+/// from a bad image by fixing the spec. Deployments do not have this problem.
 pub(super) fn unblock_step(
     view: Option<&StatefulView<'_>>,
     observed: &Observed,
@@ -55,8 +54,9 @@ pub(super) fn unblock_step(
     for_chat_nodes().or_else(for_store)
 }
 
-/// Returns a step that deletes the first pod that is both outdated and past its readiness deadline.
-/// `may_delete` receives the pod and the revision that would replace it, and can veto the deletion.
+/// Returns a step that deletes the first outdated pod that has failed to become ready in time.
+///
+/// `may_delete` can veto the deletion. It receives the pod and the revision that would replace it.
 fn delete_stuck_pod(
     set: &StatefulSet,
     pods: &[Arc<Pod>],
@@ -80,8 +80,11 @@ fn delete_stuck_pod(
     Some(Step::DeleteStuckPod { target: Target::from_object(stuck.as_ref()), because })
 }
 
-/// Returns a step that recreates the StatefulSet to resolve a rollout deadlock: a pod cannot become ready
-/// with the previous template, and a pod with a higher ordinal cannot be updated until that pod is ready.
+/// Returns a step that recreates the StatefulSet if its rollout is deadlocked.
+///
+/// A deadlock occurs when a pod cannot become ready with the previous template. Pods with higher ordinals
+/// must be updated first, but they wait for that pod. Recreating the StatefulSet discards the previous
+/// template.
 fn drop_old_template(set: &StatefulSet, cluster_view: &ClusterView<'_>, now: Timestamp) -> Option<Step> {
     let update = set.status.as_ref()?.update_revision.as_deref()?;
     if set.metadata.deletion_timestamp.is_some() || !is_observed(set) || is_rolled_out(set) {
@@ -96,8 +99,9 @@ fn drop_old_template(set: &StatefulSet, cluster_view: &ClusterView<'_>, now: Tim
         .then(|| Step::ReplaceStatefulSet { target: Target::from_object(set), because })
 }
 
-/// Returns a step that deletes the next pod of a rollout on behalf of the StatefulSet controller, which is
-/// stuck waiting for a pod on a dead Kubernetes node.
+/// Returns a step that continues a rollout by deleting the next outdated pod.
+///
+/// This is only needed while the StatefulSet controller is stuck waiting for a pod on a dead Kubernetes node.
 fn roll_past_lost_pod(set: &StatefulSet, view: &StatefulView<'_>) -> Option<Step> {
     let Rollout::Next { ordinal } = view.rollout else { return None };
     // The pod is recreated from the new template only if the partition includes it.
@@ -126,8 +130,9 @@ pub fn is_rolled_out(set: &StatefulSet) -> bool {
         && set.status.as_ref().is_some_and(|status| status.current_revision == status.update_revision)
 }
 
-/// Returns whether the rollout is complete except for at least one pod on a dead Kubernetes node. All other
-/// pods must be ready and have the latest template.
+/// Returns whether only pods on dead Kubernetes nodes keep the rollout from completing.
+///
+/// There must be at least one such pod. All other pods must be ready and have the latest template.
 pub(super) fn is_rolled_out_except_lost_pods(set: &StatefulSet, pods: &[Arc<Pod>], now: Timestamp) -> bool {
     let Some(update) = set.status.as_ref().and_then(|status| status.update_revision.as_deref()) else {
         return false;
@@ -139,9 +144,10 @@ pub(super) fn is_rolled_out_except_lost_pods(set: &StatefulSet, pods: &[Arc<Pod>
         && others.iter().all(|pod| pods::is_ready(pod) && !is_outdated(pod, update))
 }
 
-/// Returns whether stuck pods may be moved to the template `revision`: either a chat node runs successfully
-/// with it, or no pod has tried it yet. Unschedulable pods are ignored, because they say nothing about the
-/// template.
+/// Returns whether the pod template `revision` is known to work, or has not been tried yet.
+///
+/// A revision works if a chat node runs successfully with it. Unschedulable pods are ignored, because they
+/// say nothing about the template.
 fn is_revision_viable(cluster_view: &ClusterView<'_>, revision: &str) -> bool {
     let has_tried =
         |node: &&ClusterNode<'_>| node.is_active() && pods::unschedulable_since(node.pod).is_none();
@@ -187,35 +193,36 @@ pub fn partition(set: &StatefulSet) -> i32 {
 /// Progress of the rolling update of a stateful room's pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rollout {
-    /// All pods have the current template. The partition is raised, so that a template change does not
-    /// replace any pod until the operator allows it.
+    /// All pods have the current template. The partition is set to the replica count, so that the next
+    /// template change replaces no pod until the operator allows it.
     Complete,
-    /// All pods have the current template, except for abandoned pods on dead Kubernetes nodes. Because of
-    /// those pods, Kubernetes still considers the rollout unfinished.
+    /// All pods have the current template, except for pods that are stuck on dead Kubernetes nodes.
+    /// Kubernetes still considers the rollout unfinished.
     CompleteExceptLostPods,
     /// Kubernetes has not reported yet which revision the pods should have.
     Unknown,
     /// The pod with this ordinal is being replaced.
     Replacing { ordinal: i32 },
-    /// The pod with this ordinal may be replaced next. The permission is withdrawn if something blocks the
-    /// rollout before Kubernetes replaces the pod.
+    /// The pod with this ordinal is the next to be replaced, and nothing blocks it. The state can return to
+    /// `Blocked` until Kubernetes replaces the pod.
     Next { ordinal: i32 },
     /// The pod with this ordinal is next, but must wait for the reason given in `blocked_by`.
     Blocked { ordinal: i32, blocked_by: String },
 }
 
-/// Returns the rolling update partition to set on the StatefulSet. `template` is the hash of the desired pod
-/// template. A new template starts with the partition at `replicas`, so that it affects no pod yet.
+/// Returns the rolling update partition to set on the StatefulSet.
+///
+/// For a new pod template, the partition starts at `replicas`, so that no pod is updated yet.
 pub(super) fn next_partition(
     set: Option<&StatefulSet>,
-    template: &str,
+    desired_template_hash: &str,
     replicas: i32,
     rollout: &Rollout,
 ) -> i32 {
     let Some(set) = set else { return replicas };
     // New nodes start with the template that the existing nodes use.
     let grows = set.spec.replicas.is_some_and(|before| before < replicas);
-    let is_new_template = build::template_hash(&set.metadata) != Some(template);
+    let is_new_template = build::template_hash(&set.metadata) != Some(desired_template_hash);
     if is_new_template || (grows && *rollout != Rollout::CompleteExceptLostPods) {
         return replicas;
     }
@@ -275,7 +282,8 @@ pub(super) fn rollout_state(
         super::storage::terminating_claim(node.pod, observed).filter(|_| stateful.tolerate == 0)
     {
         let blocked_by = format!(
-            "PersistentVolumeClaim {} was deleted, and the only copy of its messages would go with the pod",
+            "PersistentVolumeClaim {} was deleted, and stopping the pod would destroy the only copy of its \
+             messages",
             claim.name_any()
         );
         return Rollout::Blocked { ordinal, blocked_by };
@@ -286,7 +294,7 @@ pub(super) fn rollout_state(
         && !is_needed_for_quorum(node, stateful, cluster_view)
         && is_revision_viable(cluster_view, update);
     let membership_change = match (&scale_plan.step, &scale_plan.blocked_by) {
-        (Some(_), _) => Some("the members of the room are changing".to_owned()),
+        (Some(_), _) => Some("the room's Raft membership is changing".to_owned()),
         (None, blocked_by) => blocked_by.clone(),
     };
     let blocked_by = membership_change.or_else(|| {
@@ -299,7 +307,8 @@ pub(super) fn rollout_state(
         let remedy = |ordinal: &i32| {
             let pod = names::pod(&cluster_view.room, *ordinal);
             format!(
-                ". If it has an old image that no longer runs, delete the dead Kubernetes node of pod {pod}"
+                ". If a pod is stuck with an old image that no longer runs, delete the dead Kubernetes node of \
+                 pod {pod}"
             )
         };
         Some(why + &lost.map(remedy).unwrap_or_default())
@@ -310,11 +319,11 @@ pub(super) fn rollout_state(
     }
 }
 
-/// Returns a step that restarts one chat node if no running node has read the current `nodeFailures` setting.
-/// Nodes that reload their configuration file need no restart.
+/// Returns a step that restarts one chat node to apply a changed `nodeFailures` setting.
 ///
-/// This happens when the setting is changed and immediately reverted: only nodes that have since left read
-/// the first change, and the remaining pods already have the final template.
+/// This is only needed if the nodes cannot reload their configuration, and none has started since the change.
+/// That happens when the setting is changed and quickly reverted. The nodes that read the first change are
+/// gone, and the remaining pods already have the final template.
 pub(super) fn restart_for_tolerance(view: &StatefulView<'_>, observed: &Observed) -> Option<Step> {
     let StatefulView { stateful, cluster, .. } = view;
     let agreed = cluster.directory_report?.tolerate?;
@@ -337,8 +346,10 @@ pub(super) fn restart_for_tolerance(view: &StatefulView<'_>, observed: &Observed
     Some(Step::RestartNode { target: Target::from_object(last.pod) })
 }
 
-/// Returns whether a chat node can be restarted outside of a rollout. No rollout may be in progress, no
-/// membership change may be waiting, and a room with several nodes must be fully replicated.
+/// Returns whether a chat node can be restarted safely outside of a rollout.
+///
+/// No rollout or blocked membership change may be pending. In a room with several nodes, every shard must
+/// also be fully replicated.
 pub(super) fn can_restart(view: &StatefulView<'_>, observed: &Observed) -> bool {
     let StatefulView { stateful, cluster, scale_plan, rollout, .. } = view;
     let Some(replicas) = observed.objects.stateful_set.as_ref().and_then(|set| set.spec.replicas) else {
@@ -366,11 +377,11 @@ fn restart_blocker(
         };
         let pod = node.pod.name_any();
         if !node.is_active() {
-            Some(format!("pod {pod} is being stopped"))
+            Some(format!("pod {pod} is terminating"))
         } else if !pods::is_ready(node.pod) {
             Some(format!("pod {pod} is not ready"))
         } else if node.membership() != Some(Membership::Member) {
-            Some(format!("node {pod} has not reported that it is a member"))
+            Some(format!("node {pod} has not reported that it is a Raft member"))
         } else {
             None
         }

@@ -14,8 +14,9 @@ use crate::{
     validate::{Room, RoomMode},
 };
 
-/// Time for which a pod deletion cost stays valid. It is long enough for the annotation to reach the
-/// Kubernetes controllers and the operator's cache.
+/// Number of seconds for which a pod deletion cost is considered current.
+///
+/// This is long enough for the annotation to reach the Kubernetes controllers and the operator's cache.
 const DELETION_COST_VALID_SECONDS: i64 = 30;
 
 /// The planned replica count of a stateless room, and any step that must precede a scale-down.
@@ -74,8 +75,10 @@ pub fn current_replicas(observed: &Observed) -> Option<i32> {
     hibernation::replicas_before_hibernation(observed).or(deployment.spec.replicas)
 }
 
-/// Returns the deletion cost of a pod, which is its number of connected clients. An unreachable node gets the
-/// maximum cost, but Kubernetes still stops it first if its pod is not ready.
+/// Returns the deletion cost of a pod, which is its number of connected clients.
+///
+/// An unreachable chat node gets the maximum cost. Kubernetes still removes its pod first if the pod is not
+/// ready.
 fn deletion_cost(view: Option<&NodeView>) -> i32 {
     match view {
         Some(NodeView::Reported(status)) => i32::try_from(status.connections).unwrap_or(i32::MAX),

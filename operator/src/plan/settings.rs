@@ -14,23 +14,26 @@ use crate::{build, names, nodes::NodeView, observe::Observed, pods, validate::Ro
 pub const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Time after a configuration change during which the kubelet is repeatedly prompted to refresh the file.
 const REFRESH_WINDOW: Duration = Duration::from_secs(30);
-/// Time after which a chat node that has not loaded a new configuration is restarted. This is twice the time
-/// that the kubelet needs to refresh a mounted ConfigMap on its own.
+/// Time after which a chat node that has not loaded a new configuration is restarted.
+///
+/// This is twice the time that the kubelet normally takes to refresh a mounted ConfigMap.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// A request to annotate a pod with the Unix time `at` (in seconds), which makes the kubelet refresh the
-/// pod's mounted configuration file.
+/// A request to make the kubelet refresh a pod's mounted configuration file, by updating an annotation on the
+/// pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigRefresh {
     pub pod: Target,
+    /// Value of the annotation, as a Unix timestamp in seconds.
     pub at: u64,
 }
 
-/// Returns the revision of the room's settings: the current revision, or a higher one if the settings have
-/// changed.
+/// Returns the revision number for the chat nodes' configuration. It increases when the configuration
+/// changes.
 ///
-/// Revisions are Unix timestamps in seconds. The object's generation would not work: a room that is recreated
-/// on its retained volumes starts at generation 1 again, so its nodes would ignore the settings.
+/// Revisions are Unix timestamps in seconds. `metadata.generation` would not work, because it restarts at 1
+/// when a room is recreated on retained volumes. The chat nodes would then ignore the configuration as
+/// outdated.
 pub(super) fn revision(room: &Room, config_map: Option<&ConfigMap>, now: Timestamp) -> u64 {
     let stored = config_map.and_then(build::read_config);
     let now = u64::try_from(now.as_second()).unwrap_or_default();
@@ -41,23 +44,26 @@ pub(super) fn revision(room: &Room, config_map: Option<&ConfigMap>, now: Timesta
     }
 }
 
-/// Returns the pods whose chat nodes support live reloads but have not loaded the latest configuration yet.
-/// Each pod is paired with the latest revision.
+/// Returns the pods whose chat nodes have not loaded the latest configuration, each with the latest revision
+/// number.
+///
+/// Chat nodes that do not support live reloads are skipped.
 pub fn pods_with_stale_config(observed: &Observed) -> impl Iterator<Item = (&Pod, u64)> {
     let stored = observed.objects.config_map.as_deref().and_then(build::read_config);
     let revision = stored.and_then(|config| config.revision).unwrap_or_default();
     observed.pods.iter().filter_map(move |pod| {
         let NodeView::Reported(status) = observed.nodes.get(pod.metadata.uid.as_ref()?)? else { return None };
         // A node that is starting reports 0.
-        let own = status.config_revision.filter(|own| *own > 0)?;
-        (own < revision && pod.metadata.deletion_timestamp.is_none()).then_some((pod.as_ref(), revision))
+        let loaded = status.config_revision.filter(|loaded| *loaded > 0)?;
+        (loaded < revision && pod.metadata.deletion_timestamp.is_none()).then_some((pod.as_ref(), revision))
     })
 }
 
 /// Returns the pods to annotate so that the kubelet refreshes their configuration file.
 ///
-/// The kubelet takes over a minute on its own, but refreshes immediately when a pod changes. It may not have
-/// seen the new ConfigMap yet, so the annotation is updated repeatedly for a short time.
+/// The kubelet can take over a minute to refresh a mounted ConfigMap, but does so immediately when the pod
+/// changes. The annotation is updated repeatedly for a short time, because the kubelet may not have seen the
+/// new ConfigMap yet.
 pub(super) fn due_refreshes(observed: &Observed, now: Timestamp) -> Vec<ConfigRefresh> {
     let now = u64::try_from(now.as_second()).unwrap_or_default();
     let refresh = |(pod, revision): (&Pod, u64)| {
@@ -71,8 +77,10 @@ pub(super) fn due_refreshes(observed: &Observed, now: Timestamp) -> Vec<ConfigRe
     pods_with_stale_config(observed).filter_map(refresh).collect()
 }
 
-/// Returns a step that restarts a chat node that has failed to reload its configuration in time. The node may
-/// have started with a change that was later reverted, in which case no rollout would replace it.
+/// Returns a step that restarts a chat node that has failed to reload its configuration in time.
+///
+/// A rollout would not always replace the node, because it may have started with a change that was later
+/// reverted.
 pub(super) fn restart_stale_node(
     view: Option<&StatefulView<'_>>,
     observed: &Observed,

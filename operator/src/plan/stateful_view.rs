@@ -46,7 +46,8 @@ impl<'a> StatefulView<'a> {
         })
     }
 
-    /// Returns whether no chat node may start, because several volumes were restored and may be inconsistent.
+    /// Returns whether the chat nodes must not start, because several of their volumes were restored from
+    /// backups that may be inconsistent.
     pub(super) fn must_not_start(&self) -> bool {
         matches!(self.bootstrap, Bootstrap::VolumeFault(VolumeFault::SeveralRestored { .. }))
     }

@@ -16,14 +16,15 @@ use kube::ResourceExt;
 use super::{ClaimAnnotations, ClaimOwners, RecreateReason, StatefulView, Step, Target, rollout};
 use crate::{api::Retain, names, observe::Observed, quantity, validate::Room};
 
-/// Time for which the operator avoids writing to a new PVC while the scheduler places its pod. After this
-/// time, the pod is probably unschedulable.
+/// Maximum time to wait for the scheduler to place a new PVC's pod before the operator writes to the PVC.
+///
+/// After this time, the pod is probably unschedulable.
 const SCHEDULING_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 
-/// Returns whether the scheduler may be about to update a new PVC.
+/// Returns whether a new PVC is still waiting for the scheduler to select a Kubernetes node.
 ///
-/// A conflicting write would make the scheduler discard its placement and ignore it when placing the next
-/// pod. Two chat nodes and their volumes could then end up on the same Kubernetes node.
+/// The operator must not write to the PVC meanwhile. A write conflict makes the scheduler discard its
+/// decision, so two chat nodes and their volumes could end up on the same Kubernetes node.
 pub fn awaits_scheduler(claim: &PersistentVolumeClaim, now: Timestamp) -> bool {
     let is_placed =
         capacity(claim).is_some() || claim.annotations().contains_key(names::SELECTED_NODE_ANNOTATION);
@@ -37,7 +38,7 @@ pub(super) fn template_size(room: &Room, observed: &Observed) -> Option<Quantity
     Some(existing_template_size(observed).cloned().unwrap_or_else(|| volume.size.clone()))
 }
 
-/// Returns the next step toward the volume size in the spec, if any.
+/// Returns the next step in resizing the room's volumes to the size in the spec, if any.
 pub(super) fn resize_step(room: &Room, observed: &Observed) -> Option<Step> {
     let volume = room.volume()?;
     let desired = quantity::parse_milli(&volume.size.0)?;
@@ -68,20 +69,21 @@ pub(super) fn resize_step(room: &Room, observed: &Observed) -> Option<Step> {
     })
 }
 
-/// Returns whether a PVC is still being expanded: it requests at least `size`, but its capacity is smaller
-/// than `size`.
+/// Returns whether a PVC has requested an expansion to at least `size` that has not completed yet.
 pub fn is_expanding(claim: &PersistentVolumeClaim, size: &Quantity) -> bool {
     let milli = |size: &Quantity| quantity::parse_milli(&size.0);
     let current = capacity(claim).and_then(milli);
     current.is_some() && current < milli(size) && requested_size(claim).and_then(milli) >= milli(size)
 }
 
-/// Returns a step that lowers a PVC's storage request, if the operator requested an expansion that was not
-/// fulfilled and that the spec no longer asks for.
+/// Returns a step that cancels a pending volume expansion that the spec no longer asks for.
+///
+/// The step lowers the PVC's storage request. Only expansions that the operator requested are cancelled.
 fn withdraw_expansion(claim: &PersistentVolumeClaim, size: &Quantity) -> Option<Step> {
     const MEBIBYTE: i128 = 1_000 << 20;
-    let own = claim.annotations().get(names::REQUESTED_SIZE_ANNOTATION)?;
-    let request = requested_size(claim).filter(|request| quantity::are_equal(&request.0, own))?;
+    let operator_request = claim.annotations().get(names::REQUESTED_SIZE_ANNOTATION)?;
+    let request =
+        requested_size(claim).filter(|request| quantity::are_equal(&request.0, operator_request))?;
     let current = quantity::parse_milli(&capacity(claim)?.0)?;
     // Kubernetes allows lowering a request only to a size above the current capacity.
     let size = if quantity::parse_milli(&size.0)? > current {
@@ -93,12 +95,11 @@ fn withdraw_expansion(claim: &PersistentVolumeClaim, size: &Quantity) -> Option<
         .then(|| Step::WithdrawExpansion { target: Target::from_object(claim), size })
 }
 
-/// Returns the PVCs that are missing annotations against GitOps pruning, with the annotations to add. The
-/// volume claim template cannot carry these annotations, because it must be identical across operator
-/// versions.
+/// Returns the annotations to add to the room's PVCs so that GitOps tools do not prune them.
 ///
-/// The PVC of a managed store is also annotated with the room's identity, so that a recreated room can find
-/// its data.
+/// The volume claim template cannot carry these annotations, because it must be identical across operator
+/// versions. The Valkey store's PVC is also annotated with the room's identity, so that a recreated room can
+/// find its data.
 pub(super) fn unprotected_claims(room: &Room, observed: &Observed, now: Timestamp) -> Vec<ClaimAnnotations> {
     let unprotected = |claim: &Arc<PersistentVolumeClaim>| {
         let is_of_store = claim.name_any() == names::store_claim(&room.name);
@@ -150,8 +151,10 @@ pub(super) fn set_claim_owners(
     (!claims.is_empty()).then_some(Step::SetClaimOwners { claims, keep })
 }
 
-/// Returns whether a volume is empty or contains this room's data. Data left by an earlier room with the same
-/// name must not be deleted.
+/// Returns whether a PVC's volume is empty or contains this room's data.
+///
+/// Any other volume may hold the data of an earlier room with the same name, and must not be deleted with
+/// this room.
 fn is_empty_or_own_volume(
     claim: &PersistentVolumeClaim,
     room: &Room,
@@ -192,8 +195,10 @@ fn existing_template_size(observed: &Observed) -> Option<&Quantity> {
     requested_size(template)
 }
 
-/// Returns whether a PVC is used by the restore Job or by a chat node pod that is not terminating. Expanding
-/// a volume that is not mounted, or is on a dead Kubernetes node, would never finish.
+/// Returns whether a PVC is in use by the restore Job or by a chat node pod that is not terminating.
+///
+/// Only these PVCs are expanded. Expanding a volume that is not mounted, or is on a dead Kubernetes node,
+/// would never finish.
 pub fn is_used(claim: &PersistentVolumeClaim, room: &str, observed: &Observed) -> bool {
     let mounts_claim = |pod: &Arc<Pod>| claim.metadata.name == Some(names::claim(&pod.name_any()));
     let is_active_node = |pod: &&Arc<Pod>| {

@@ -20,9 +20,9 @@ use crate::{
 };
 
 impl MembershipPlanner<'_> {
-    /// Handles chat nodes whose pods cannot be scheduled because their volume is on an unavailable Kubernetes
-    /// node. Returns `Ok` with the next step, `Err` with a message if an administrator must act, or `None` if
-    /// there is nothing to do.
+    /// Returns the next step for a chat node whose volume is on an unavailable Kubernetes node.
+    ///
+    /// Returns `Some(Err(message))` if an administrator must intervene, and `None` if there is nothing to do.
     pub(super) fn stranded_node_step(&self) -> Option<Result<Step, String>> {
         let all = self.cluster_view.nodes.iter().filter_map(|node| {
             let claim = self.unschedulable_pod_claim(node.pod)?;
@@ -54,14 +54,14 @@ impl MembershipPlanner<'_> {
             KubernetesNodeState::Tainted { taint } if taint == names::CORDON_TAINT => {
                 return Some(Err(format!(
                     "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which is cordoned. Run \
-                     `kubectl uncordon {host}` after the maintenance, or, if {host} is gone for good, `kubectl delete \
-                     node {host}`"
+                     `kubectl uncordon {host}` after the maintenance. If {host} is permanently gone, run `kubectl \
+                     delete node {host}`"
                 )));
             }
             KubernetesNodeState::Tainted { taint } => {
                 return Some(Err(format!(
-                    "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which accepts no pods \
-                     ({taint}). Bring {host} back, or, if it is gone for good, run `kubectl delete node {host}`"
+                    "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which has the taint \
+                     {taint}. Bring {host} back online. If it is permanently gone, run `kubectl delete node {host}`"
                 )));
             }
             KubernetesNodeState::Gone | KubernetesNodeState::Forbidden => {}
@@ -76,28 +76,30 @@ impl MembershipPlanner<'_> {
         if *state == KubernetesNodeState::Forbidden {
             return Some(Err(format!(
                 "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which this operator has no \
-                 permission to read. If {host} is gone for good, run {delete_claim}: the node then joins \
-                 the room again with an empty volume"
+                 permission to read. If {host} is permanently gone, run {delete_claim}. The chat node then \
+                 rejoins the room with an empty volume"
             )));
         }
         Some(match self.stateful.volume.retain {
             Retain::Delete => Ok(Step::DeleteClaim {
                 target: Target::from_object(claim),
                 because: format!(
-                    "its volume is on Kubernetes node {host}, which is gone, and its member was removed from the room"
+                    "its volume is on Kubernetes node {host}, which is gone, and its chat node is no longer a Raft \
+                     member"
                 ),
             }),
             Retain::Retain => Err(format!(
-                "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which is gone, and storage.retain \
-                 keeps the claim. Run {delete_claim}: the node then joins the room again with an empty volume"
+                "pod {pod} cannot be scheduled: its volume is on Kubernetes node {host}, which is gone, and \
+                 storage.retain prevents the operator from deleting the PersistentVolumeClaim. Run {delete_claim}. \
+                 The chat node then rejoins the room with an empty volume"
             )),
         })
     }
 
-    /// Returns a temporary replacement pod that is not yet labelled as such.
+    /// Returns a pod that temporarily replaces an unavailable pod, but is not labelled as a replacement yet.
     ///
-    /// Without the label, the pod keeps returning pods off its Kubernetes node. Two of those pods might then
-    /// share a Kubernetes node, while the replacement's Kubernetes node ends up empty.
+    /// The label makes the scheduler ignore the pod when spreading the other pods. Without it, two permanent
+    /// pods could share a Kubernetes node, while the replacement's Kubernetes node ends up empty.
     fn unlabelled_replacement_pod(&self) -> Option<&Pod> {
         let nodes =
             self.cluster_view.nodes.iter().filter(|node| node.ordinal >= self.desired && node.is_active());

@@ -8,9 +8,10 @@ use crate::{api::ServiceType, validate::Room};
 const LOCAL: &str = "Local";
 const CLUSTER: &str = "Cluster";
 
-/// Returns the external traffic policy of the client Service. Unless the spec sets a policy, a new load
-/// balancer gets `Local` and an existing load balancer keeps its policy, because a change interrupts
-/// connections.
+/// Returns the `externalTrafficPolicy` of the client Service.
+///
+/// A policy in the spec takes precedence. Otherwise, a new load balancer gets `Local`. An existing load
+/// balancer keeps its policy, because changing it interrupts connections.
 pub(super) fn traffic_policy(room: &Room, found: Option<&Service>) -> Option<String> {
     use crate::api::ExternalTrafficPolicy::{Cluster, Local};
     let spec = match room.service.external_traffic_policy {

@@ -18,8 +18,7 @@ use crate::{
     validate::Stateful,
 };
 
-/// The chat node from which a room can be recovered after a permanent loss of quorum, with details of the
-/// loss.
+/// The chat node from which a room can be recovered after it has permanently lost its Raft quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryCandidate {
     /// Names of the chat nodes that have lost their disks.
@@ -35,8 +34,9 @@ pub struct RecoveryCandidate {
     pub loss: QuorumLoss,
 }
 
-/// Returns the chat node to recover from, if at least half of a shard's voters have definitely lost their
-/// disks. Unreachable nodes do not count, because they may return with their disks.
+/// Returns the chat node to recover from, if at least half of a shard's voters have lost their disks.
+///
+/// Unreachable nodes do not count as lost, because they may return with their disks.
 pub(super) fn recovery_candidate(
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,
@@ -92,11 +92,12 @@ pub(super) fn step(stateful: &Stateful, cluster_view: &ClusterView<'_>, observed
     })
 }
 
-/// Returns whether every shard is expected to regain its quorum, because a majority of its voters are
-/// responding or are starting with their volumes.
+/// Returns whether every shard is expected to regain its quorum without intervention.
 ///
-/// This prevents a needless recovery: the first node to wake from hibernation also has no quorum, and the
-/// recovery annotation may be left over from an outage that resolved itself.
+/// This requires that a majority of each shard's voters are responding, or are starting with their volumes.
+///
+/// The check prevents a needless recovery. The first node to wake from hibernation also has no quorum, and
+/// the annotation that requests the recovery may be left over from an earlier outage.
 fn will_regain_quorum(reported: &Cluster, cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
     let is_available = |member: &Member| {
         let node = cluster_view.ordinal_of(member).and_then(|ordinal| cluster_view.node(ordinal));
@@ -114,8 +115,9 @@ fn will_regain_quorum(reported: &Cluster, cluster_view: &ClusterView<'_>, observ
     })
 }
 
-/// Returns the ID of the new cluster, if the chosen node has completed the recovery. This also
-/// works if the room's status was lost.
+/// Returns the ID of the new Raft cluster once the unsafe recovery has completed.
+///
+/// This works even if the room's status was lost.
 pub(super) fn recovered_cluster(stateful: &Stateful, nodes: &[ClusterNode<'_>]) -> Option<String> {
     let request = stateful.unsafe_recovery.as_ref()?;
     let node = nodes.iter().find(|node| node.member_id() == Some(request.member.as_str()))?;
@@ -129,8 +131,10 @@ fn reported_quorum_loss<'a>(node: &ClusterNode<'a>, cluster: &str) -> Option<&'a
     node.cluster().filter(|reported| reported.id == cluster)?.loss.as_deref()
 }
 
-/// Returns whether a member has lost its disk: either its pod has restarted with an empty volume and a new
-/// member ID, or neither its pod nor its volume exists.
+/// Returns whether a Raft member has lost its disk.
+///
+/// A disk is lost if the pod has restarted with an empty volume and a new member ID, or if both the pod and
+/// its volume are gone.
 fn has_lost_disk(member: &Member, cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
     let ordinal = cluster_view.ordinal_of(member);
     match ordinal.and_then(|ordinal| cluster_view.node(ordinal)) {

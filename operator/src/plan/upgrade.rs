@@ -1,5 +1,5 @@
 //! Distinguishes rollouts caused by an operator upgrade from rollouts caused by a spec change. Upgrade
-//! rollouts run one room at a time; see [`UpgradeQueue`](crate::upgrades::Upgrades).
+//! rollouts run one room at a time; see [`UpgradeQueue`](crate::upgrades::UpgradeQueue).
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
@@ -7,8 +7,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use super::{hibernation, rollout};
 use crate::{build, names, observe::Observed, validate::Room};
 
-/// State of a pod template change that was caused by an operator upgrade, rather than by a spec change or a
-/// requested restart.
+/// Progress of a pod template change that was caused by an operator upgrade.
 #[derive(Clone, Copy, PartialEq)]
 enum Upgrade {
     /// The new pod template has not been written to the workload yet.

@@ -19,12 +19,13 @@ use crate::{
 pub const KEEP_FLAG: &str = "--keep=";
 pub const KEEP_FOR_FLAG: &str = "--keep-for=";
 
-/// Maximum time that a backup attempt waits before it fails with an error. Long enough for a room's only chat
-/// node, or an S3 server, to restart.
+/// Maximum number of seconds that a backup attempt waits for an unavailable chat node or S3 server.
+///
+/// This is long enough for either to restart.
 const MAX_WAIT_SECONDS: u64 = 120;
 
-pub(super) fn build(room: &Room, backup: &Backup, has_nodes: bool) -> CronJob {
-    let Backup { spec, keep_for, timeout, recipients, label, lowered_retention: lowered, .. } = backup;
+pub(super) fn build(room: &Room, backup: &Backup, can_back_up: bool) -> CronJob {
+    let Backup { spec, keep_for, timeout, recipients, label, lowered_retention, .. } = backup;
     let name = names::backup(&room.name);
     let NodeAccess { address, flags: [certificates, node_name], volume, mount } = NodeAccess::new(room);
     let mut args = vec![
@@ -41,7 +42,7 @@ pub(super) fn build(room: &Room, backup: &Backup, has_nodes: bool) -> CronJob {
     // Pass recipients as flags, not environment variables: an older image must reject them instead of storing
     // an unencrypted backup.
     args.extend(recipients.iter().map(|key| format!("--recipient={key}")));
-    let task = PodOptions {
+    let options = PodOptions {
         args,
         location: &spec.to,
         read_only: false,
@@ -56,19 +57,19 @@ pub(super) fn build(room: &Room, backup: &Backup, has_nodes: bool) -> CronJob {
         // Retry until the deadline.
         backoff_limit: Some(i32::MAX),
         active_deadline_seconds: i64::try_from(timeout.as_secs()).ok(),
-        template: pod::template(room, task),
+        template: pod::template(room, options),
         ..JobSpec::default()
     };
     let mut metadata = metadata_of(room, name);
     metadata.annotations =
-        lowered.clone().map(|text| [(names::LOWERED_RETENTION_ANNOTATION.into(), text)].into());
+        lowered_retention.clone().map(|text| [(names::LOWERED_RETENTION_ANNOTATION.into(), text)].into());
     CronJob {
         metadata,
         spec: CronJobSpec {
             schedule: spec.schedule.trim().to_owned(),
             time_zone: Some(spec.time_zone.clone()),
             // Kubernetes catches up on a missed backup once the CronJob is resumed.
-            suspend: Some(spec.suspend || !has_nodes),
+            suspend: Some(spec.suspend || !can_back_up),
             concurrency_policy: Some("Forbid".into()),
             successful_jobs_history_limit: Some(1),
             failed_jobs_history_limit: Some(1),

@@ -1,7 +1,7 @@
-//! The objects that take a room's backups, and those that restore one. Their pods run the nodes' image.
+//! Builders for the objects that take and restore a room's backups. Their pods run the chat node image.
 //!
-//! - `cron_job.rs` takes backups, `restore.rs` restores one; both run `pod.rs`.
-//! - Their network: `service.rs`, `network_policy.rs`.
+//! - `cron_job.rs` takes backups, and `restore.rs` restores them. Both use the pod template from `pod.rs`.
+//! - `service.rs` and `network_policy.rs` provide the pods' network access.
 
 mod cron_job;
 mod network_policy;
@@ -34,18 +34,20 @@ pub struct BackupObjects {
     pub service: Option<Arc<Service>>,
     pub network_policy: Option<Arc<NetworkPolicy>>,
     pub restore_job: Option<Arc<Job>>,
-    /// PVC of a stateful room's first node, into which a backup is restored. It is created but never updated.
+    /// PVC of the first chat node, into which a stateful room's backup is restored. It is never updated after
+    /// creation.
     pub restore_claim: Option<Arc<PersistentVolumeClaim>>,
 }
 
-/// Builds the desired backup and restore objects of a room. `has_nodes` is whether any chat node could serve
-/// a backup. If it is false, the CronJob is suspended.
-pub fn objects(room: &Room, has_nodes: bool) -> BackupObjects {
+/// Builds the desired backup and restore objects of a room.
+///
+/// The backup CronJob is suspended if `can_back_up` is false, for example because no chat node is running.
+pub fn objects(room: &Room, can_back_up: bool) -> BackupObjects {
     let (backup, restore) = (room.backup.as_ref(), room.pending_restore.as_ref());
     let has_policy = room.network_policy.enabled && (room.has_backup_clients() || restore.is_some());
     let history_job = || Some(restore::history_job(room, room.pending_history_restore.as_ref()?).into());
     BackupObjects {
-        cron_job: backup.map(|backup| cron_job::build(room, backup, has_nodes).into()),
+        cron_job: backup.map(|backup| cron_job::build(room, backup, can_back_up).into()),
         service: room.has_backup_clients().then(|| service::build(room).into()),
         network_policy: has_policy.then(|| network_policy::build(room).into()),
         restore_job: restore.map(|restore| restore::job(room, restore).into()).or_else(history_job),

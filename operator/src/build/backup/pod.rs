@@ -27,7 +27,8 @@ const CA_VOLUME: &str = "bucket-ca";
 const CA_FILE: &str = "/etc/chat-bucket-ca/ca.crt";
 const CERTIFICATES_VOLUME: &str = "certificates";
 const CERTIFICATES_DIRECTORY: &str = "/etc/chat-backup";
-/// Path to which the command writes its report. Kubernetes copies this file into the pod's status.
+/// File to which the backup or restore command writes its report. Kubernetes copies the file into the pod's
+/// status.
 const REPORT_FILE: &str = "/dev/termination-log";
 
 /// The parts of a pod template that differ between backup and restore pods.
@@ -42,10 +43,13 @@ pub struct PodOptions<'a> {
     pub restart_policy: &'static str,
 }
 
-/// The arguments and client certificate that a pod needs to connect to the chat nodes' control ports.
+/// The settings that a backup or restore pod needs to connect to the chat nodes' control ports.
 pub(super) struct NodeAccess {
+    /// Host and port of the headless Service that resolves to the chat nodes.
     pub address: String,
+    /// The `--certificates` and `--name` command-line flags, which configure TLS.
     pub flags: [String; 2],
+    /// Volume with the TLS client certificate.
     pub volume: Volume,
     pub mount: VolumeMount,
 }
@@ -62,31 +66,31 @@ impl NodeAccess {
 }
 
 /// Returns the S3 URL or in-pod path of the directory that contains a room's backups.
-pub fn backup_directory(place: &BackupLocation, namespace: &str, room: &str) -> String {
-    let root = match place {
+pub fn backup_directory(location: &BackupLocation, namespace: &str, room: &str) -> String {
+    let root = match location {
         BackupLocation::S3(s3) => s3.url(),
         BackupLocation::Volume(_) => BACKUPS_DIRECTORY.to_owned(),
     };
     format!("{root}/{namespace}/{room}")
 }
 
-pub fn template(room: &Room, task: PodOptions<'_>) -> PodTemplateSpec {
+pub fn template(room: &Room, options: PodOptions<'_>) -> PodTemplateSpec {
     let PodOptions {
         mut args,
-        location: place,
-        read_only: only_reads,
+        location,
+        read_only,
         resources,
         mut env,
         volumes: mut sources,
         mut mounts,
         restart_policy,
-    } = task;
+    } = options;
     args.push(format!("--report={REPORT_FILE}"));
     let (mut account, mut env_from) = (None, None);
-    match place {
+    match location {
         BackupLocation::Volume(volume) => {
             sources.push(volumes::claim(BACKUPS_VOLUME, &volume.claim_name));
-            let mount = if only_reads { volumes::read_only } else { volumes::mount };
+            let mount = if read_only { volumes::read_only } else { volumes::mount };
             mounts.push(mount(BACKUPS_VOLUME, BACKUPS_DIRECTORY));
         }
         BackupLocation::S3(s3) => {
@@ -102,9 +106,9 @@ pub fn template(room: &Room, task: PodOptions<'_>) -> PodTemplateSpec {
             };
             env.extend(values.into_iter().filter_map(variable));
             if let Some(from) = &s3.ca_from {
-                let (source, mount) = node_pod::ca_bundle_file(from, CA_VOLUME, CA_FILE);
-                sources.extend(source);
-                mounts.extend(mount);
+                let ca_bundle = node_pod::ca_bundle_file(from, CA_VOLUME, CA_FILE);
+                sources.extend(ca_bundle.volume);
+                mounts.push(ca_bundle.mount);
             }
             account.clone_from(&s3.service_account_name);
             env_from = s3.secret_name.clone().map(|name| {
@@ -147,10 +151,10 @@ pub fn template(room: &Room, task: PodOptions<'_>) -> PodTemplateSpec {
     pod_overrides::apply_to_backup(PodTemplateSpec { metadata: Some(metadata), spec: Some(spec) }, room)
 }
 
-/// Returns the default resources of a backup or restore pod.
+/// Returns the default resource requests and limits of a backup or restore pod.
 ///
-/// The limits are those of a chat node, which fit the room's state and satisfy the namespace's quota. A chat
-/// node's requests are not used, because they may be too large to schedule.
+/// The limits are copied from the chat nodes, so they are large enough for the room's data and satisfy the
+/// namespace's quota. The chat nodes' requests are not copied, because they may be too large to schedule.
 fn default_resources(room: &Room) -> ResourceRequirements {
     let mut resources =
         ResourceRequirements { limits: room.resources.limits.clone(), ..Resources::default().requirements() };

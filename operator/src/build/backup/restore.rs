@@ -1,5 +1,8 @@
-//! Job that restores a backup into a new room's store, or onto the volume of its first node, which then
-//! bootstraps the room from it. Split history is restored by a second Job once the nodes are running.
+//! Job that restores a backup into a new room.
+//!
+//! A stateless room's backup is restored into its store. A stateful room's backup is restored onto the first
+//! chat node's volume, and that node then bootstraps the room. If the message history is split across nodes,
+//! a second Job restores it once the nodes are running.
 
 use k8s_openapi::api::{
     batch::v1::{Job, JobSpec},
@@ -17,7 +20,8 @@ use crate::{
     validate::{Room, Volume},
 };
 
-/// Time that a restore waits for the store. Long enough for a managed store to start.
+/// Maximum time that a restore waits for the store to become available. This allows a new Valkey pod to
+/// start.
 const STORE_WAIT_TIMEOUT: &str = "1m";
 const KEY_VOLUME: &str = "private-key";
 const KEY_DIRECTORY: &str = "/etc/chat-backup-key";
@@ -61,39 +65,41 @@ pub(super) fn job(room: &Room, restore: &Restore) -> Job {
     args.extend(
         room.stateful().filter(|stateful| stateful.splits_history).map(|_| WITHOUT_HISTORY_FLAG.to_owned()),
     );
-    build_job(room, restore, args, (sources, mounts))
+    build_job(room, restore, args, sources, mounts)
 }
 
 /// Builds the Job that restores message history into the running chat nodes.
 ///
-/// The Job mounts no chat node's volume, so the volume with the backups may be bound to any Kubernetes node.
+/// The Job does not mount a chat node's volume, so it can run on whichever Kubernetes node has the backup
+/// volume.
 pub(super) fn history_job(room: &Room, restore: &Restore) -> Job {
     let NodeAccess { address, flags, volume, mount } = NodeAccess::new(room);
     let args = [HISTORY_COMMAND.to_owned(), from_flag(room, restore), address].into_iter().chain(flags);
-    build_job(room, restore, args.collect(), (vec![volume], vec![mount]))
+    build_job(room, restore, args.collect(), vec![volume], vec![mount])
 }
 
 fn from_flag(room: &Room, Restore { from, namespace, room: name, backup, .. }: &Restore) -> String {
-    let folder = pod::backup_directory(
+    let directory = pod::backup_directory(
         from,
         namespace.as_ref().unwrap_or(&room.namespace),
         name.as_ref().unwrap_or(&room.name),
     );
-    format!("--from={folder}/{}", backup.as_deref().unwrap_or_default())
+    format!("--from={directory}/{}", backup.as_deref().unwrap_or_default())
 }
 
 fn build_job(
     room: &Room,
     Restore { from, private_key_from, resources, .. }: &Restore,
     mut args: Vec<String>,
-    (mut sources, mut mounts): (Vec<v1::Volume>, Vec<v1::VolumeMount>),
+    mut sources: Vec<v1::Volume>,
+    mut mounts: Vec<v1::VolumeMount>,
 ) -> Job {
     if let Some(source) = private_key_from {
         args.push(format!("--private-key-file={KEY_DIRECTORY}/{}", source.secret_key_ref.key));
         sources.push(key_volume(&source.secret_key_ref));
         mounts.push(volumes::read_only(KEY_VOLUME, KEY_DIRECTORY));
     }
-    let task = PodOptions {
+    let options = PodOptions {
         args,
         location: from,
         read_only: true,
@@ -104,7 +110,7 @@ fn build_job(
         // Retry, so that the restore continues once a Secret is corrected or the bucket is reachable again.
         restart_policy: "OnFailure",
     };
-    let template = pod::template(room, task);
+    let template = pod::template(room, options);
     let mut metadata = metadata_of(room, names::restore_job(&room.name));
     metadata.annotations = Some([(names::TEMPLATE_HASH_ANNOTATION.into(), hash(&template))].into());
     Job {
@@ -114,15 +120,17 @@ fn build_job(
     }
 }
 
-/// Returns the volume with the private key that decrypts the backup. The Secret is optional, so the pod
-/// starts without it and reports a missing key only if the backup is encrypted.
+/// Returns the volume with the private key that decrypts the backup.
+///
+/// The Secret is marked optional, so the pod starts even if it is missing. A missing key is only an error if
+/// the backup is encrypted.
 fn key_volume(KeyRef { name, key }: &KeyRef) -> v1::Volume {
     let mut volume = volumes::secret_key(KEY_VOLUME, name, key, key);
     volume.secret.get_or_insert_default().optional = Some(true);
     volume
 }
 
-/// Builds the first node's PVC exactly as the StatefulSet would create it.
+/// Builds the PVC of the first chat node (ordinal 0), exactly as the StatefulSet would create it.
 pub(super) fn claim(room: &Room, volume: &Volume) -> PersistentVolumeClaim {
     let mut claim =
         volumes::claim_template(names::labels(&room.name), volume.class_name.as_ref(), &volume.size);

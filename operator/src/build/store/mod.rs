@@ -1,4 +1,5 @@
-//! The managed store of a stateless room: one Valkey server for evaluation.
+//! The managed store of a stateless room: a single Valkey server that the operator runs, intended for
+//! evaluation.
 
 pub(super) mod network_policy;
 pub(super) mod secret;

@@ -1,5 +1,5 @@
-//! Secret of the managed store with its password, once for the server and once in the URL for the
-//! nodes.
+//! Secret with the managed store's password, both as server configuration and as a connection URL for the
+//! chat nodes.
 
 use k8s_openapi::api::core::v1::Secret;
 
@@ -9,8 +9,9 @@ use crate::{
     validate::{ManagedStore, Room},
 };
 
-/// Builds the Secret. `password` is not escaped in the URL and the configuration file, so it must
-/// consist of letters and digits.
+/// Builds the Secret with the Valkey server's password and connection URL.
+///
+/// `password` must be alphanumeric, because it is not escaped.
 pub(in crate::build) fn build(room: &Room, store: &ManagedStore, password: &str) -> Secret {
     let host = format!("{}.{}.svc", names::store(&room.name), room.namespace);
     Secret {

@@ -1,5 +1,5 @@
-//! StatefulSet of the managed store: one server with a volume, which acknowledges a write once it
-//! is on disk.
+//! StatefulSet of the managed store: a single Valkey server with a volume, which fsyncs every write before
+//! acknowledging it.
 
 use k8s_openapi::{
     api::{
@@ -23,19 +23,21 @@ use crate::{
 const SERVER_BINARY: &str = "redis-server";
 const AUTH_DIRECTORY: &str = "/etc/chat-store";
 const DATA_DIRECTORY: &str = "/data";
-/// Memory budget per shard, including the directory shard. It covers the shard's history and its log since
-/// the second-latest snapshot.
+/// Valkey memory budget for each shard of the room's log, in MiB.
 ///
-/// When the total budget is exceeded, the server rejects writes, which the chat nodes report.
+/// It covers the shard's message history and its log entries since the second-latest snapshot. The directory
+/// shard counts as a shard. When the total budget is exceeded, Valkey rejects writes, and the chat nodes
+/// report the error.
 const MEMORY_PER_SHARD_MIB: u32 = 128;
-/// Memory that the server process needs in addition to its data.
+/// Memory that the Valkey process needs in addition to its data, in MiB.
 const SERVER_OVERHEAD_MIB: u32 = 128;
 /// Failure threshold of the startup probe. At one probe per second, the server has 30 minutes to load its
 /// data before Kubernetes restarts it.
 const STARTUP_FAILURE_THRESHOLD: i32 = 1_800;
 
-/// CPU limit that is set if a ResourceQuota requires one. One core suffices, because the server executes
-/// commands on a single thread.
+/// CPU limit of the Valkey container, set only if a ResourceQuota requires a limit.
+///
+/// One core is enough, because Valkey executes commands on a single thread.
 const CPU_LIMIT: &str = "1";
 
 pub(in crate::build) fn build(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> StatefulSet {
@@ -127,38 +129,39 @@ fn container(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> C
     }
 }
 
-/// Returns the default requests and limits of the store's container, adjusted so that they do not conflict
-/// with the values from `spec.podTemplate` that are later merged over them.
+/// Returns the default resource requests and limits of the Valkey container.
+///
+/// The user's values from `spec.podTemplate` are merged over these defaults later. The defaults are adjusted
+/// so that no request then exceeds its limit.
 fn resources(room: &Room, max_memory_mib: u32, build_inputs: &BuildInputs) -> ResourceRequirements {
-    let given = pod_overrides::container(room, names::STORE_CONTAINER);
-    let given = given.and_then(|container| container.resources.clone()).unwrap_or_default();
+    let overrides = pod_overrides::container(room, names::STORE_CONTAINER);
+    let overrides = overrides.and_then(|container| container.resources.clone()).unwrap_or_default();
     let quantity = |text: &str| Quantity(text.into());
     // Twice the data size leaves room for a copy while the server rewrites its append-only file.
     let memory = ("memory".to_owned(), Quantity(format!("{}Mi", 2 * max_memory_mib + SERVER_OVERHEAD_MIB)));
     let cpu = build_inputs.limits_store_cpu.then(|| ("cpu".to_owned(), quantity(CPU_LIMIT)));
-    let at_least_the_request = |(name, limit): (String, Quantity)| {
-        let request = given.requests.as_ref().and_then(|requests| requests.get(&name));
+    let raise_to_request = |(name, limit): (String, Quantity)| {
+        let request = overrides.requests.as_ref().and_then(|requests| requests.get(&name));
         let larger =
             request.filter(|request| quantity::parse_milli(&request.0) > quantity::parse_milli(&limit.0));
         (name, larger.cloned().unwrap_or(limit))
     };
-    let limits = [memory].into_iter().chain(cpu).map(at_least_the_request);
+    let limits = [memory].into_iter().chain(cpu).map(raise_to_request);
     let mut resources = ResourceRequirements {
         requests: Some([("cpu".into(), quantity("50m")), ("memory".into(), quantity("64Mi"))].into()),
-        limits: Some(limits.chain(given.limits.clone().into_iter().flatten()).collect()),
+        limits: Some(limits.chain(overrides.limits.clone().into_iter().flatten()).collect()),
         claims: None,
     };
     quantity::lower_requests_to_limits(&mut resources);
     resources
 }
 
-/// Returns the memory, in MiB, that the managed store may use for data (its `maxmemory`).
+/// Returns the `maxmemory` setting of the operator-managed Valkey server, in MiB.
 pub(crate) fn managed_store_max_memory_mib(room: &Room) -> u32 {
     MEMORY_PER_SHARD_MIB * (u32::from(room.config.log.shards()) + 1)
 }
 
-/// Returns the server's arguments: the configuration file with the password, then the options that make
-/// writes durable.
+/// Returns the command-line arguments of the Valkey server, which load its password and make writes durable.
 fn arguments(max_memory_mib: u32) -> Vec<String> {
     let options = [
         ("--port", PORT.to_string()),
@@ -176,8 +179,9 @@ fn arguments(max_memory_mib: u32) -> Vec<String> {
         .collect()
 }
 
-/// Returns a TCP probe that checks that the server is listening. A real query would need the password and a
-/// client binary, which the image may not have.
+/// Returns a TCP probe that checks that the Valkey server is listening.
+///
+/// An exec probe would need the password and a client binary, which the image may not include.
 fn probe(period_seconds: i32, failures: i32) -> Probe {
     Probe {
         tcp_socket: Some(TCPSocketAction { port: IntOrString::String("store".into()), host: None }),

@@ -21,7 +21,7 @@ pub(super) fn bucket(name: &str) -> Value {
     json!({"s3": {"bucket": name, "prefix": "/chat/", "secretName": "keys"}})
 }
 
-pub(super) fn both_shapes() -> [ChatRoom; 2] {
+pub(super) fn rooms_of_both_modes() -> [ChatRoom; 2] {
     [stateful_room(3, 1), stateless_room(2, &json!({"managed": {}}))]
 }
 
@@ -51,8 +51,8 @@ fn stored(minute: u8) -> Option<Pod> {
 }
 
 #[test]
-fn backups_come_and_go_without_a_restart() {
-    for room in both_shapes() {
+fn enabling_and_disabling_backups_restarts_no_node() {
+    for room in rooms_of_both_modes() {
         let mut plain = Model::new(room.clone());
         plain.settle();
         let mut model = backed_up(room);
@@ -91,7 +91,7 @@ fn room_without_nodes_takes_no_backup() {
 }
 
 #[test]
-fn failed_backup_is_reported_beside_the_last_good_one() {
+fn failed_backup_is_reported_with_the_last_successful_backup() {
     let missing =
         json!({"waiting": {"reason": "CreateContainerConfigError", "message": "secret \"keys\" not found"}});
     let old_image = "error: unrecognized subcommand 'backup'\n\nUsage: chat-node";
@@ -136,7 +136,7 @@ fn failed_backup_is_reported_beside_the_last_good_one() {
 
 #[test]
 fn nodes_start_only_after_the_restore() {
-    for room in both_shapes() {
+    for room in rooms_of_both_modes() {
         let mut model = Model::new(room);
         restore_from(&mut model, "typo");
         assert!(condition(&model, READY).starts_with("False Restoring"));
@@ -167,7 +167,7 @@ fn nodes_start_only_after_the_restore() {
 }
 
 #[test]
-fn restore_whose_report_is_gone_is_not_called_complete() {
+fn restore_without_a_report_is_not_reported_as_complete() {
     let mut model = Model::new(small_room());
     restore_from(&mut model, "backups");
     model.finish_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
@@ -181,7 +181,7 @@ fn restore_whose_report_is_gone_is_not_called_complete() {
 fn room_with_data_is_never_restored() {
     let mut with_volumes = Model::new(stateful_room(3, 1));
     with_volumes.add_claim("data-lounge-1");
-    let running = both_shapes().map(|room| {
+    let running = rooms_of_both_modes().map(|room| {
         let mut model = Model::new(room);
         model.settle();
         model
@@ -195,7 +195,7 @@ fn room_with_data_is_never_restored() {
 }
 
 #[test]
-fn restore_that_is_withdrawn_ends_before_nodes_start() {
+fn cancelled_restore_stops_before_nodes_start() {
     let mut model = Model::new(small_room());
     restore_from(&mut model, "backups");
     model.edit(|spec| spec.restore = None);
@@ -209,7 +209,7 @@ fn restore_that_is_withdrawn_ends_before_nodes_start() {
 }
 
 #[test]
-fn job_that_cannot_end_does_not_hold_up_the_schedule() {
+fn stuck_job_does_not_block_the_schedule() {
     let mut model = backed_up(small_room());
     let report = stored(24).and_then(|pod| crate::pods::last_exit(&pod)?.message.clone());
     let beside_sidecar = with_state(
@@ -228,7 +228,7 @@ fn job_that_cannot_end_does_not_hold_up_the_schedule() {
 }
 
 #[test]
-fn status_of_backups_stays_through_a_restart_and_overlapping_jobs() {
+fn backup_status_survives_a_restart_and_overlapping_jobs() {
     let mut model = backed_up(small_room());
     model.run_backup("slow", stored(25), COMPLETE);
     model.run_backup("quick", stored(24), COMPLETE);
@@ -255,7 +255,7 @@ fn restore_waits_for_the_volumes_of_a_deleted_room() {
 }
 
 #[test]
-fn volume_that_is_too_small_for_the_backup_can_grow_or_go() {
+fn undersized_restore_volume_can_be_expanded_or_deleted() {
     let mut model = Model::new(small_room());
     restore_from(&mut model, "backups");
     super::set_volume_size(&mut model, "2Gi");

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::backup::{COMPLETE, backed_up, both_shapes, bucket, condition};
+use super::backup::{COMPLETE, backed_up, bucket, condition, rooms_of_both_modes};
 use crate::{
     report::condition_types::{BACKED_UP, READY, RESTORED, STALLED},
     testing::{Model, backup::exited_pod, small_room},
@@ -41,7 +41,7 @@ fn other(label: &str, bytes: u64) -> Value {
 }
 
 #[test]
-fn encryption_is_a_flag_that_an_old_image_refuses() {
+fn encryption_uses_a_flag_that_old_images_reject() {
     let mut model = backed_up(small_room());
     assert!(!has_flag(&backup_job(&model), "--recipient"));
     let pasted = format!("# Ann\r\n {}\r\n", PUBLIC_KEY.to_uppercase());
@@ -56,7 +56,7 @@ fn encryption_is_a_flag_that_an_old_image_refuses() {
 }
 
 #[test]
-fn a_recipient_that_is_no_public_key_is_refused_and_not_repeated() {
+fn invalid_recipient_is_rejected_without_echoing_it() {
     let typo = format!("{}hush", &PUBLIC_KEY[..PUBLIC_KEY.len() - 4]);
     for (recipient, problem) in [("AGE-SECRET-KEY-1HUSH", "has a private key"), (typo.as_str(), "has a typo")]
     {
@@ -95,8 +95,8 @@ fn only_the_pod_of_the_restore_gets_the_private_key() {
 }
 
 #[test]
-fn an_optional_restore_starts_empty_only_on_the_word_of_its_pod() {
-    for room in both_shapes() {
+fn optional_restore_is_skipped_only_if_its_pod_reports_no_backup() {
+    for room in rooms_of_both_modes() {
         let mut model = Model::new(room);
         set_restore(&mut model, json!({}));
         assert!(!has_flag(&restore_job(&model), "--optional"), "old images do not know it");
@@ -124,7 +124,7 @@ fn an_optional_restore_starts_empty_only_on_the_word_of_its_pod() {
 }
 
 #[test]
-fn a_restore_of_the_newest_backup_names_the_alternatives() {
+fn restoring_the_latest_backup_lists_the_alternatives() {
     let mut model = Model::new(small_room());
     set_restore(&mut model, json!({}));
     let report =
@@ -144,7 +144,7 @@ fn a_restore_of_the_newest_backup_names_the_alternatives() {
 }
 
 #[test]
-fn a_room_that_finds_backups_of_a_predecessor_says_so() {
+fn backups_of_an_earlier_room_are_reported() {
     let room = small_room();
     let own = crate::names::short_uid(room.metadata.uid.as_ref().unwrap());
     let mut model = backed_up(room);
@@ -159,7 +159,7 @@ fn a_room_that_finds_backups_of_a_predecessor_says_so() {
 }
 
 #[test]
-fn the_end_of_encryption_and_of_backups_is_a_warning() {
+fn disabling_encryption_or_backups_causes_a_warning() {
     let mut model = backed_up(small_room());
     let mut warnings_after = |change: &dyn Fn(&mut Model)| {
         let before = model.status().clone();
@@ -180,7 +180,7 @@ fn the_end_of_encryption_and_of_backups_is_a_warning() {
 }
 
 #[test]
-fn a_backup_is_attempted_until_its_timeout_also_beside_a_sidecar() {
+fn backup_is_retried_until_its_timeout_even_with_a_sidecar() {
     let mut model = backed_up(small_room());
     set_backup(&mut model, json!({"timeout": "1m"}));
     let job = backup_job(&model);
@@ -190,7 +190,7 @@ fn a_backup_is_attempted_until_its_timeout_also_beside_a_sidecar() {
 }
 
 #[test]
-fn the_cause_of_failed_attempts_outlasts_their_pod() {
+fn failure_cause_is_kept_after_the_pod_is_deleted() {
     let mut model = backed_up(small_room());
     model.run_backup("first", Some(exited_pod(1, "chat-node: the bucket does not exist")), None);
     model.settle();

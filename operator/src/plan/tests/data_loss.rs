@@ -76,7 +76,7 @@ fn empty_store_is_reported_with_the_last_good_backup_until_the_data_is_back() {
 }
 
 #[test]
-fn backup_of_the_empty_room_is_not_offered_after_the_operator_was_away() {
+fn backup_of_the_empty_room_is_not_suggested_after_operator_downtime() {
     let mut model = with_managed_store();
     end_backup(&mut model, GOOD);
     model.settle();
@@ -88,7 +88,7 @@ fn backup_of_the_empty_room_is_not_offered_after_the_operator_was_away() {
 }
 
 #[test]
-fn accepting_one_loss_accepts_no_other() {
+fn accepting_a_loss_does_not_cover_later_losses() {
     let mut model = with_managed_store();
     store_has(&mut model, EMPTY);
     accept(&mut model);
@@ -99,7 +99,7 @@ fn accepting_one_loss_accepts_no_other() {
 }
 
 #[test]
-fn failover_outage_and_upgrade_are_no_loss() {
+fn failover_outage_and_upgrade_are_not_data_loss() {
     let mut model = Model::new(stateless_room(2, &json!({"managed": {}})));
     for data in
         [(None, 1_000), (None, 990), (None, 9_000), (Some("0000000a"), 9_001), (Some("0000000a"), 8_990)]
@@ -113,7 +113,7 @@ fn failover_outage_and_upgrade_are_no_loss() {
 }
 
 #[test]
-fn loss_is_noticed_with_nodes_that_know_no_id_and_their_backups_get_another_label() {
+fn loss_without_a_data_id_is_detected_and_changes_the_backup_label() {
     let mut model = Model::new(stateless_room(2, &json!({"managed": {}})));
     model.edit(|spec| {
         spec.backup = serde_json::from_value(json!({"to": {"volume": {"claimName": "b"}}})).unwrap();
@@ -135,7 +135,7 @@ fn loss_is_noticed_with_nodes_that_know_no_id_and_their_backups_get_another_labe
 }
 
 #[test]
-fn stateful_room_without_its_volumes_begins_again_only_when_told_to() {
+fn stateful_room_without_volumes_starts_empty_only_after_the_loss_is_accepted() {
     for (replicas, failures) in [(1, 0), (3, 1)] {
         let mut model = backed_up(stateful_room(replicas, failures));
         let cluster = model.status().cluster.clone();
@@ -156,7 +156,7 @@ fn stateful_room_without_its_volumes_begins_again_only_when_told_to() {
 }
 
 #[test]
-fn volumes_of_another_room_are_a_loss_until_one_of_its_own_is_back() {
+fn foreign_volumes_count_as_data_loss_until_an_original_volume_returns() {
     let mut model = backed_up(stateful_room(3, 1));
     let own = model.status().cluster.clone().unwrap().id;
     model.cluster.disks.values_mut().for_each(|disk| disk.cluster = "another".into());
@@ -173,7 +173,7 @@ fn volumes_of_another_room_are_a_loss_until_one_of_its_own_is_back() {
 }
 
 #[test]
-fn store_that_goes_back_by_weeks_is_a_loss_and_its_backups_stay() {
+fn store_rolled_back_by_weeks_counts_as_data_loss_and_keeps_its_backups() {
     let mut model = with_managed_store();
     store_has(&mut model, (Some("0000000a"), 1_000_000));
     end_backup(&mut model, GOOD);
@@ -196,7 +196,7 @@ fn erase_record(model: &mut Model) {
 }
 
 #[test]
-fn rollback_hides_no_loss() {
+fn operator_rollback_does_not_hide_data_loss() {
     for is_lost_before in [true, false] {
         let mut model = with_managed_store();
         end_backup(&mut model, GOOD);
@@ -217,7 +217,7 @@ fn rollback_hides_no_loss() {
 }
 
 #[test]
-fn wrong_identity_ends_with_its_annotation() {
+fn removing_a_wrong_identity_annotation_reverts_the_identity() {
     let mut stateless = with_managed_store();
     let data = stateless.store_data;
     stateless.room.annotations_mut().insert(IDENTITY_ANNOTATION.into(), "typo".into());
@@ -238,7 +238,7 @@ fn wrong_identity_ends_with_its_annotation() {
 }
 
 #[test]
-fn wrong_acceptance_is_named() {
+fn wrong_acceptance_annotation_is_reported() {
     let mut model = with_managed_store();
     store_has(&mut model, EMPTY);
     model.room.annotations_mut().insert(ACCEPT_DATA_LOSS_ANNOTATION.into(), "true".into());
@@ -247,7 +247,7 @@ fn wrong_acceptance_is_named() {
 }
 
 #[test]
-fn backup_that_the_room_began_with_is_offered() {
+fn backup_that_the_room_was_restored_from_is_suggested() {
     let mut model = with_managed_store();
     model.room.status.as_mut().unwrap().restore =
         serde_json::from_value(json!({"restored": true, "backup": GOOD})).unwrap();
@@ -256,7 +256,7 @@ fn backup_that_the_room_began_with_is_offered() {
 }
 
 #[test]
-fn no_backup_of_data_without_an_id_starts_before_a_loss_could_be_noticed() {
+fn backups_without_a_data_id_wait_until_a_loss_can_be_detected() {
     let mut model = Model::new(stateless_room(2, &json!({"managed": {}})));
     model.edit(|spec| {
         spec.backup = serde_json::from_value(json!({"to": {"volume": {"claimName": "b"}}})).unwrap();

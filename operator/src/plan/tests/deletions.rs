@@ -84,7 +84,7 @@ fn deadlines_stay_while_no_node_reports() {
 }
 
 #[test]
-fn a_secret_without_a_usable_account_is_named_and_a_room_that_needs_one_is_not_ready() {
+fn secret_without_usable_accounts_is_reported_and_can_make_the_room_unready() {
     let mut model = serving();
     model.edit(|spec| {
         (spec.chat.accounts.secret_name, spec.chat.accounts.required) = (Some("people".into()), true);
@@ -121,7 +121,7 @@ fn a_secret_without_a_usable_account_is_named_and_a_room_that_needs_one_is_not_r
 }
 
 #[test]
-fn a_period_that_the_feature_level_does_not_know_is_reported() {
+fn grace_period_unsupported_by_the_feature_level_is_reported() {
     let mut model = stateless::managed(1);
     model.feature_level = 4;
     model.edit(|spec| {

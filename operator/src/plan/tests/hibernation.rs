@@ -19,7 +19,7 @@ use crate::{
     validate::validate,
 };
 
-fn both_shapes() -> [ChatRoom; 2] {
+fn rooms_of_both_modes() -> [ChatRoom; 2] {
     [stateful_room(3, 1), stateless_room(3, &json!({"managed": {}}))]
 }
 
@@ -89,7 +89,7 @@ fn restore(model: &mut Model) {
 }
 
 #[test]
-fn room_keeps_volumes_and_members_whatever_retain_says() {
+fn hibernation_keeps_volumes_and_members_regardless_of_retain() {
     for retain in [Retain::Retain, Retain::Delete] {
         let mut model = started(stateful_room(5, 1));
         stateful(&mut model, |stateful| stateful.storage.retain = retain);
@@ -148,8 +148,8 @@ fn room_that_loses_its_replicas_field_keeps_its_size() {
 }
 
 #[test]
-fn writes_of_autoscalers_wake_nothing_and_start_no_extra_pod_later() {
-    for room in both_shapes() {
+fn autoscaler_writes_neither_wake_the_room_nor_add_pods_later() {
+    for room in rooms_of_both_modes() {
         let mut model = asleep(room);
         for replicas in [7, 0, 3] {
             model.edit(|spec| spec.replicas = Some(replicas));
@@ -250,7 +250,7 @@ fn unsafe_recovery_continues_after_waking() {
 
 #[test]
 fn new_room_starts_nothing_and_is_restored_when_it_wakes() {
-    for mut room in both_shapes() {
+    for mut room in rooms_of_both_modes() {
         room.spec.hibernated = true;
         let mut model = Model::new(room);
         model.settle();
@@ -265,8 +265,10 @@ fn new_room_starts_nothing_and_is_restored_when_it_wakes() {
 }
 
 #[test]
-fn running_restore_ends_first_and_a_failed_one_is_repeated_after_waking() {
-    for (room, succeeds) in both_shapes().into_iter().flat_map(|room| [(room.clone(), true), (room, false)]) {
+fn running_restore_delays_hibernation_and_failed_restore_is_retried_after_waking() {
+    for (room, succeeds) in
+        rooms_of_both_modes().into_iter().flat_map(|room| [(room.clone(), true), (room, false)])
+    {
         let mut model = Model::new(room);
         restore(&mut model);
         model.observed.backups.restore.as_mut().unwrap().pods = vec![running()];
@@ -285,9 +287,9 @@ fn running_restore_ends_first_and_a_failed_one_is_repeated_after_waking() {
 }
 
 #[test]
-fn running_backup_ends_first_and_no_other_starts_until_the_room_wakes() {
+fn running_backup_delays_hibernation_and_further_backups_are_suspended() {
     let is_suspended = |model: &Model| model.observed.backups.objects.cron_job.as_ref().unwrap().spec.suspend;
-    for mut room in both_shapes() {
+    for mut room in rooms_of_both_modes() {
         room.spec.backup =
             serde_json::from_value(json!({"to": {"volume": {"claimName": "backups"}}})).unwrap();
         let mut model = started(room);
@@ -307,7 +309,7 @@ fn running_backup_ends_first_and_no_other_starts_until_the_room_wakes() {
 }
 
 #[test]
-fn pod_is_not_stopped_if_its_volume_would_go_with_it() {
+fn pod_with_a_terminating_pvc_is_not_stopped() {
     let mut model = started(stateful_room(3, 1));
     Arc::make_mut(&mut model.observed.claims[1]).metadata.deletion_timestamp = Some(Time(model.now));
     set_hibernated(&mut model, true);
@@ -319,7 +321,7 @@ fn pod_is_not_stopped_if_its_volume_would_go_with_it() {
 }
 
 #[test]
-fn store_is_not_stopped_if_its_volume_would_go_with_it() {
+fn store_with_a_terminating_pvc_is_not_stopped() {
     let mut model = started(stateless_room(3, &json!({"managed": {}})));
     Arc::make_mut(model.observed.store_claim.as_mut().unwrap()).metadata.deletion_timestamp =
         Some(Time(model.now));
@@ -328,7 +330,7 @@ fn store_is_not_stopped_if_its_volume_would_go_with_it() {
 }
 
 #[test]
-fn volume_of_a_store_that_is_lost_meanwhile_is_reported() {
+fn store_volume_lost_during_hibernation_is_reported() {
     let mut model = asleep(stateless_room(3, &json!({"managed": {}})));
     model.observed.store_claim = None;
     model.settle();
@@ -339,7 +341,7 @@ fn volume_of_a_store_that_is_lost_meanwhile_is_reported() {
 }
 
 #[test]
-fn volumes_that_are_lost_meanwhile_are_reported_before_the_room_wakes() {
+fn volumes_lost_during_hibernation_are_reported_before_waking() {
     let mut model = asleep(stateful_room(3, 1));
     model.lose_disk(1);
     model.settle();
@@ -369,7 +371,7 @@ fn room_does_not_wake_with_several_restored_volumes() {
 }
 
 #[test]
-fn pod_on_a_dead_kubernetes_node_is_named() {
+fn pod_on_a_dead_kubernetes_node_is_reported() {
     let mut model = started(stateful_room(3, 1));
     model.hosts_down.insert("host-1".into());
     set_hibernated(&mut model, true);
@@ -414,8 +416,8 @@ fn paused_room_neither_hibernates_nor_wakes() {
 }
 
 #[test]
-fn room_that_hibernates_needs_no_turn_for_an_upgrade() {
-    for room in both_shapes() {
+fn hibernated_room_does_not_queue_for_an_upgrade() {
+    for room in rooms_of_both_modes() {
         let mut model = started(room);
         model.defaults.node_image = Some("bad:2".into());
         model.settle();

@@ -9,7 +9,7 @@ use super::{
 use crate::{api::Resources, build, report::condition_types::HISTORY_LIMITED};
 
 #[test]
-fn a_limit_that_removes_messages_is_reported_until_it_does_not() {
+fn history_limit_is_reported_while_it_removes_messages() {
     let mut model = serving();
     let size =
         |mib: u64, full_shards| Some(HistorySize { bytes: mib * MIB - 5, max_bytes: 256 * MIB, full_shards });

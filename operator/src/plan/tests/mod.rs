@@ -67,7 +67,7 @@ fn new_room_gets_all_objects_once() {
 }
 
 #[test]
-fn settings_change_raises_revision_and_rolls_nodes_that_read_it_only_at_the_start() {
+fn settings_change_raises_revision_and_restarts_nodes_without_live_reload() {
     let mut model = started();
     let config = |model: &Model| {
         let map = model.observed.objects.config_map.clone().unwrap();
@@ -166,7 +166,7 @@ fn manual_changes_are_reverted() {
 }
 
 #[test]
-fn policy_that_changes_the_workload_does_not_keep_the_room_busy() {
+fn mutating_admission_policy_causes_no_reconcile_loop() {
     let mut model = Model::new(small_room());
     model.policy = Some(|set| {
         let resources = &mut set.spec.template.spec.as_mut().unwrap().containers[0].resources;
@@ -236,7 +236,7 @@ fn rejected_volume_expansion_is_reported() {
 }
 
 #[test]
-fn new_operator_updates_a_room_when_it_is_its_turn() {
+fn operator_upgrade_updates_a_room_once_its_hold_is_lifted() {
     let uids = |model: &Model| model.live().map(|pod| pod.metadata.uid.clone()).collect::<Vec<_>>();
     for mut model in [started(), stateless::managed(3)] {
         model.settle();
@@ -324,7 +324,7 @@ fn settings_that_a_held_feature_level_ignores_are_reported() {
 }
 
 #[test]
-fn a_level_that_was_reached_is_not_held() {
+fn reached_feature_level_cannot_be_held_back() {
     let mut model = started();
     model.edit(|spec| {
         spec.node.feature_level = Some(2);
@@ -336,7 +336,7 @@ fn a_level_that_was_reached_is_not_held() {
 }
 
 #[test]
-fn unwanted_network_policies_are_deleted_and_come_back() {
+fn network_policies_are_deleted_when_disabled_and_recreated_when_enabled() {
     let mut model = stateless::managed(1);
     model.settle();
     let policies = |model: &Model| {

@@ -66,7 +66,7 @@ fn lower_retention_takes_effect_after_the_grace_period() {
 }
 
 #[test]
-fn longer_period_extends_a_lower_retention_and_a_shorter_one_does_not_end_it() {
+fn grace_period_of_a_lower_retention_can_be_extended_but_not_shortened() {
     let mut model = backed_up(small_room());
     set_retention(&mut model, 1, None);
     for period in ["30d", "1s"] {
@@ -108,7 +108,7 @@ fn pruned_and_created_again(earlier: &Model, managed: &Value) -> Model {
 }
 
 #[test]
-fn volume_of_a_managed_store_goes_with_the_room_unless_it_is_retained() {
+fn managed_store_volume_is_deleted_with_the_room_unless_retained() {
     let mut model = with_store(&json!({}));
     assert_eq!(store_claim(&model).owner_references()[0].uid, "room-uid");
     let set = json!(model.observed.objects.store_stateful_set);
@@ -149,7 +149,7 @@ fn retained_store_of_another_identity_is_not_deleted_with_the_room() {
 }
 
 #[test]
-fn new_store_waits_for_a_claim_that_goes_with_an_earlier_room() {
+fn new_store_waits_until_the_pvc_of_an_earlier_room_is_deleted() {
     let Model { room, observed, .. } = pruned_and_created_again(&with_store(&json!({})), &json!({}));
     let mut terminating = Vec::new();
     let found =
@@ -179,7 +179,7 @@ fn unused_claim_of_an_earlier_room_is_not_deleted() {
 }
 
 #[test]
-fn lost_mode_block_deletes_no_volume() {
+fn dropping_the_mode_block_deletes_no_volume() {
     let mut model = Model::new(stateful_room(5, 1));
     stateful(&mut model, |stateful| stateful.storage.retain = Retain::Delete);
     model.settle();
@@ -193,7 +193,7 @@ fn lost_mode_block_deletes_no_volume() {
 }
 
 #[test]
-fn store_is_not_restarted_while_its_volume_would_go_with_it() {
+fn store_with_a_terminating_pvc_is_not_restarted() {
     let mut model = with_store(&json!({}));
     let template =
         |model: &Model| model.observed.objects.store_stateful_set.as_ref().unwrap().spec.template.clone();

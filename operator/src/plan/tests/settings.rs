@@ -37,7 +37,7 @@ fn rolled_out(model: &Model) -> &str {
 }
 
 #[test]
-fn everyday_settings_restart_no_node() {
+fn reloadable_settings_restart_no_node() {
     let mut model = with_current_nodes(stateless::managed(3));
     let before = uids(&model);
     for (path, value) in [
@@ -81,7 +81,7 @@ fn other_settings_replace_the_nodes_before_the_room_is_rolled_out() {
 }
 
 #[test]
-fn drain_has_its_own_time_after_the_delay_for_load_balancers() {
+fn termination_grace_period_covers_stop_delay_and_drain() {
     let hook =
         json!({"containers": [{"name": "chat-node", "lifecycle": {"preStop": {"sleep": {"seconds": 60}}}}]});
     let mut model = started();
@@ -125,7 +125,7 @@ fn earlier_live_change_causes_no_restart_later() {
 }
 
 #[test]
-fn node_that_does_not_take_over_its_file_is_restarted() {
+fn node_that_does_not_reload_its_config_is_restarted() {
     for mut model in [started(), stateless::managed(3)].map(with_current_nodes) {
         let mut is_restarted = |after_seconds| {
             let uid = uids(&model).remove(0).unwrap();

@@ -60,7 +60,7 @@ fn may_be_evicted(model: &Model) -> Value {
 }
 
 #[test]
-fn a_voter_without_history_holds_rollouts_and_drains_and_lowers_the_guarantee() {
+fn voter_without_history_blocks_rollouts_and_drains_and_lowers_the_guarantee() {
     let mut model = split_room(3);
     store(&mut model, 500, "WWWW WCWW WCWW");
     assert!(
@@ -83,7 +83,7 @@ fn a_voter_without_history_holds_rollouts_and_drains_and_lowers_the_guarantee() 
 }
 
 #[test]
-fn the_status_has_the_part_of_each_node() {
+fn status_reports_the_history_stored_on_each_node() {
     let mut model = split_room(3);
     store(&mut model, 100, "WWWW WCWW WWWW");
     assert!(condition(&model, RECONCILING).contains("short of space"));
@@ -95,7 +95,7 @@ fn the_status_has_the_part_of_each_node() {
 }
 
 #[test]
-fn no_member_leaves_unless_the_history_fits_on_the_last_that_stay() {
+fn scale_down_requires_the_history_to_fit_on_the_remaining_nodes() {
     let mut model = split_room(5);
     // Enough for one more shard, and so for four nodes.
     store(&mut model, 424, FIVE);
@@ -116,7 +116,7 @@ fn no_member_leaves_unless_the_history_fits_on_the_last_that_stay() {
 }
 
 #[test]
-fn the_option_changes_without_a_restart_and_says_when_it_cannot() {
+fn split_history_changes_without_a_restart_or_reports_why_it_cannot() {
     let mut model = split_room(5);
     store(&mut model, 424, FIVE);
     let before = uids(&model);
@@ -128,7 +128,7 @@ fn the_option_changes_without_a_restart_and_says_when_it_cannot() {
 }
 
 #[test]
-fn missing_history_is_named_and_blocks_no_drain() {
+fn missing_history_is_reported_and_blocks_no_drain() {
     let mut model = split_room(3);
     store(&mut model, 500, "WWCW WWCW WWCW");
     let (message, id) = (condition(&model, STALLED), &model.status().cluster.as_ref().unwrap().id);
@@ -147,7 +147,7 @@ fn more_nodes_allow_a_higher_limit() {
 }
 
 #[test]
-fn the_history_of_the_same_backup_follows_when_the_nodes_run() {
+fn history_is_restored_from_the_same_backup_once_the_nodes_run() {
     let mut model = Model::new(stateful_room(5, 1));
     edit(&mut model, |stateful| stateful.split_history = true);
     model.edit(|spec| spec.restore = serde_json::from_value(json!({"from": bucket("backups")})).unwrap());

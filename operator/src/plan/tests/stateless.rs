@@ -80,7 +80,7 @@ fn scale_down_removes_nodes_with_fewest_clients() {
 }
 
 #[test]
-fn a_room_with_more_clients_than_the_other_nodes_have_places_for_is_warned() {
+fn insufficient_capacity_for_a_node_loss_causes_a_warning() {
     let mut model = started(3);
     model.edit(|spec| spec.node.max_connections = 1_000);
     model.settle();

@@ -20,7 +20,7 @@ fn requests(model: &Model) -> Vec<&str> {
 }
 
 #[test]
-fn new_claims_are_written_after_the_scheduler_or_if_it_does_not_come() {
+fn new_pvcs_are_updated_only_after_scheduling_or_a_timeout() {
     let mut model = Model::new(stateful_room(3, 1));
     stateful(&mut model, |stateful| stateful.storage.retain = Retain::Delete);
     model.settle();
@@ -45,7 +45,7 @@ fn new_claims_are_written_after_the_scheduler_or_if_it_does_not_come() {
 }
 
 #[test]
-fn size_that_is_too_large_can_be_taken_back() {
+fn excessive_volume_size_can_be_reverted() {
     for (corrected, expected) in [("2Gi", ["2Gi", "2Gi", "2Gi"]), ("1Gi", ["1025Mi", "1Gi", "1Gi"])] {
         let mut model = Model::new(stateful_room(3, 1));
         model.max_volume_size = "10Gi";
@@ -61,7 +61,7 @@ fn size_that_is_too_large_can_be_taken_back() {
 }
 
 #[test]
-fn claims_are_not_pruned_and_the_only_copy_is_not_rolled_away() {
+fn pvcs_are_protected_from_pruning_and_rollouts_keep_the_only_copy() {
     let mut model = started();
     let claim = Arc::make_mut(&mut model.observed.claims[0]);
     assert!(claim.annotations()["argocd.argoproj.io/sync-options"].contains("Prune=false"));

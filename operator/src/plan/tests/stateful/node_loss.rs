@@ -204,7 +204,7 @@ fn replaced_node_on_a_dead_kubernetes_node_blocks_no_rollout() {
 }
 
 #[test]
-fn stand_in_whose_old_volume_is_out_of_reach_is_passed_over_at_once() {
+fn replacement_with_an_unreachable_retained_volume_is_skipped_immediately() {
     let mut model = started(5);
     scale(&mut model, 3);
     model.settle();
@@ -217,7 +217,7 @@ fn stand_in_whose_old_volume_is_out_of_reach_is_passed_over_at_once() {
 }
 
 #[test]
-fn volumes_grow_beside_one_on_a_dead_kubernetes_node() {
+fn volume_on_a_dead_kubernetes_node_does_not_block_expansion() {
     let mut model = started(3);
     model.hosts_down = ["host-0".to_owned()].into();
     model.settle();

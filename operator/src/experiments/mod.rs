@@ -23,7 +23,7 @@ use kube::{
 };
 use serde::Serialize;
 
-pub use status::{Phase, write as write_status};
+pub use status::{Phase, write_status};
 
 use crate::{
     api::ChatExperiment,
@@ -36,15 +36,16 @@ use crate::{
     watch_scope::WatchScope,
 };
 
-/// Interval between attempts to list ChatExperiments at startup. Their CRD is newer than the ChatRoom CRD and
-/// may be installed later.
+/// Interval between attempts to list ChatExperiments at startup. The ChatExperiment CRD may be installed
+/// after the operator has started.
 const CRD_POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// Interval at which a new experiment is reconciled until its pod starts reporting progress.
+/// Requeue interval for an experiment whose pod has not reported any progress yet.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_secs(3);
-const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// Delay before a failed reconcile is retried.
+const ERROR_REQUEUE_DELAY: Duration = Duration::from_secs(10);
 
-/// A ChatExperiment that may have failed to deserialize. The guard keeps one malformed object from blocking
-/// all other experiments.
+/// A ChatExperiment, or the error from deserializing it. This keeps one malformed object from blocking all
+/// other experiments.
 type StoredExperiment = DeserializeGuard<ChatExperiment>;
 
 /// Configuration of the pods that run experiments.
@@ -52,39 +53,41 @@ type StoredExperiment = DeserializeGuard<ChatExperiment>;
 pub struct RunnerConfig {
     /// Container image that contains `chatctl`.
     pub image: String,
-    /// Name of the role that grants the experiment pods their permissions. It is a Role in each watched
-    /// namespace, or a ClusterRole if the operator watches all namespaces.
+    /// Name of the RBAC role that is bound to the experiment pods.
+    ///
+    /// It is a ClusterRole if the operator watches all namespaces, and a Role otherwise.
     pub role: String,
 }
 
 struct Context {
     /// Context of the ChatRoom controller that watches the same namespaces.
-    rooms: Arc<controller::Context>,
+    room_context: Arc<controller::Context>,
     runner: RunnerConfig,
     has_cluster_role: bool,
 }
 
 /// Runs the ChatExperiment controller for the namespaces in `scope` until `stopped` resolves.
 pub async fn run(
-    rooms: Arc<controller::Context>,
+    room_context: Arc<controller::Context>,
     scope: &WatchScope,
     runner: RunnerConfig,
     stopped: Shared<BoxFuture<'static, ()>>,
 ) {
-    let client = rooms.client.clone();
+    let client = room_context.client.clone();
     let experiments = scope.api::<StoredExperiment>(&client);
     tokio::select! {
         () = stopped.clone() => return,
         () = wait_until_listable(&experiments) => {}
     }
     let experiment_jobs = watcher::Config::default().labels(names::EXPERIMENT_LABEL);
-    let context = Arc::new(Context { rooms, runner, has_cluster_role: *scope == WatchScope::AllNamespaces });
+    let context =
+        Arc::new(Context { room_context, runner, has_cluster_role: *scope == WatchScope::AllNamespaces });
     Controller::new(experiments, watcher::Config::default())
         .owns(scope.api::<Job>(&client), experiment_jobs)
         .graceful_shutdown_on(stopped)
         .run(
             |experiment, context| reconcile(experiment, context).boxed(),
-            |_, _, _| Action::requeue(backoff::with_jitter(RETRY_AFTER)),
+            |_, _, _| Action::requeue(backoff::with_jitter(ERROR_REQUEUE_DELAY)),
             context,
         )
         .for_each(|result| {
@@ -97,13 +100,13 @@ pub async fn run(
 /// Waits until listing ChatExperiments succeeds, which requires both the CRD and the RBAC permission.
 async fn wait_until_listable(experiments: &Api<StoredExperiment>) {
     while let Err(error) = experiments.list_metadata(&ListParams::default().limit(1)).await {
-        tracing::debug!(%error, "there are no experiments: their CRD or the permission is missing");
+        tracing::debug!(%error, "cannot list ChatExperiments; their CRD or the RBAC permission may be missing");
         tokio::time::sleep(CRD_POLL_INTERVAL).await;
     }
 }
 
 async fn reconcile(stored: Arc<StoredExperiment>, context: Arc<Context>) -> Result<Action, Error> {
-    let controller::Context { client, caches, metrics, .. } = context.rooms.as_ref();
+    let controller::Context { client, caches, metrics, .. } = context.room_context.as_ref();
     if let Some(other) = managed_by_another(caches, &stored.namespace().unwrap_or_default()).await {
         return Ok(Action::requeue(other.abandoned_in));
     }
@@ -120,7 +123,7 @@ async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> R
             tracing::warn!(
                 experiment = stored.name_any(),
                 error = invalid.error,
-                "this operator cannot read the experiment"
+                "ignoring a ChatExperiment that this operator version cannot deserialize"
             );
             return Ok(Action::await_change());
         }
@@ -129,7 +132,7 @@ async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> R
     if experiment.metadata.deletion_timestamp.is_some() {
         return Ok(Action::await_change());
     }
-    let cluster = NamespacedClient { client: &context.rooms.client, namespace: &namespace };
+    let cluster = NamespacedClient { client: &context.room_context.client, namespace: &namespace };
     let name = experiment.name_any();
     let generation = experiment.metadata.generation.unwrap_or_default();
     let job_name = names::experiment_job(&name, generation);
@@ -140,13 +143,13 @@ async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> R
         // The rooms are deleted only after the status is final, so that the failure is reported even if the
         // deletion fails.
         if let Some(job) = failed_job {
-            cluster.delete_rooms(job, &context.rooms.caches).await?;
+            cluster.delete_rooms(job, &context.room_context.caches).await?;
         }
         return Ok(Action::await_change());
     }
     let Some(job) = current else {
         let reported = match cluster.start(experiment, context).await {
-            Ok(()) => Phase::Starting(format!("the pod of Job {job_name} is starting")),
+            Ok(()) => Phase::Starting(format!("waiting for the pod of Job {job_name} to start")),
             // The cause may be a quota or an admission policy. Both can change, so keep retrying.
             Err(StartError::Rejected(why)) => Phase::Starting(why),
             Err(StartError::Other(error)) => return Err(error),
@@ -156,7 +159,7 @@ async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> R
     };
     if let Some(why) = jobs::failure_message(&job) {
         let logs = crate::reason::kubectl_command(&namespace, &format!("logs job/{job_name}"));
-        let failed = Phase::Failed(format!("the Job {job_name} ended early ({why}): {logs} may say more"));
+        let failed = Phase::Failed(format!("Job {job_name} failed: {why}. For details, run {logs}"));
         cluster.report_phase(experiment, failed).await?;
         return Ok(Action::await_change());
     }
@@ -170,8 +173,7 @@ async fn reconcile_stored(stored: Arc<StoredExperiment>, context: &Context) -> R
 }
 
 enum StartError {
-    /// The API server rejected an object, and would reject the same request again. Holds the message for the
-    /// status.
+    /// The API server rejected one of the experiment's objects. Contains the message to show in the status.
     Rejected(String),
     Other(Error),
 }
@@ -187,16 +189,18 @@ impl NamespacedClient<'_> {
         Api::namespaced(self.client.clone(), self.namespace)
     }
 
-    /// Deletes the experiment's Jobs that belong to earlier versions of its spec, and returns the Job called
-    /// `name` if it exists. The rooms of a deleted Job are garbage-collected with it.
-    async fn prune_jobs_except(&self, experiment: &str, name: &str) -> Result<Option<Job>, Error> {
+    /// Deletes all Jobs of an experiment except `current_name`, and returns that Job if it exists.
+    ///
+    /// The deleted Jobs were created for earlier generations of the spec. Their ChatRooms are
+    /// garbage-collected with them.
+    async fn prune_jobs_except(&self, experiment: &str, current_name: &str) -> Result<Option<Job>, Error> {
         let of_experiment =
             ListParams::default().labels(&format!("{}={experiment}", names::EXPERIMENT_LABEL));
         let jobs = self.api::<Job>();
         let found = jobs.list(&of_experiment).await;
         let found = found.map_err(|source| Error::read("Jobs of ChatExperiment", experiment, source))?;
         let (current, outdated): (Vec<_>, Vec<_>) =
-            found.items.into_iter().partition(|job| job.name_any() == name);
+            found.items.into_iter().partition(|job| job.name_any() == current_name);
         for job in outdated.iter().filter(|job| job.metadata.deletion_timestamp.is_none()) {
             let deleted = jobs.delete(&job.name_any(), &DeleteParams::background()).await;
             deleted.map_err(|source| Error::write("Job", &job.name_any(), source))?;
@@ -204,8 +208,10 @@ impl NamespacedClient<'_> {
         Ok(current.into_iter().next())
     }
 
-    /// Deletes the rooms owned by a Job whose pod was killed before it could clean up. The Job is kept so
-    /// that its logs stay available.
+    /// Deletes the ChatRooms that `job` owns.
+    ///
+    /// This cleans up after an experiment pod that was killed. The Job is kept so that its logs stay
+    /// available.
     async fn delete_rooms(&self, job: &Job, caches: &crate::observe::Caches) -> Result<(), Error> {
         let rooms = caches.rooms.state();
         let is_owned_by_job = |room: &&Arc<crate::observe::StoredRoom>| {
@@ -237,7 +243,10 @@ impl NamespacedClient<'_> {
         }
         let why = refused_pods::last_failure_message(self.client, self.namespace, job).await?;
         Ok(why.map(|why| {
-            format!("Kubernetes creates no pod for Job {name}: {why}; spec.load.resources may help")
+            format!(
+                "Kubernetes cannot create the pod of Job {name}: {why}. If a quota or LimitRange is the cause, \
+                 adjust spec.load.resources"
+            )
         }))
     }
 
@@ -246,7 +255,7 @@ impl NamespacedClient<'_> {
         let binding = objects::role_binding(experiment, &context.runner.role, context.has_cluster_role);
         self.apply::<RoleBinding>(&binding).await?;
         self.apply(&objects::network_policy(experiment)).await?;
-        let job = objects::job(experiment, &context.runner.image, &context.rooms.defaults);
+        let job = objects::job(experiment, &context.runner.image, &context.room_context.defaults);
         match self.api::<Job>().create(&PostParams::default(), &job).await {
             Ok(_) => Ok(()),
             Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
@@ -265,8 +274,9 @@ impl NamespacedClient<'_> {
         applied.map(drop).map_err(|error| to_start_error(&K::kind(&()), &name, error))
     }
 
-    /// Writes `phase` to the experiment's status. A conflict is ignored, because the change that caused it
-    /// triggers another reconcile.
+    /// Writes `phase` to the experiment's status.
+    ///
+    /// Conflicts are ignored, because the conflicting update triggers another reconcile.
     async fn report_phase(&self, experiment: &ChatExperiment, phase: Phase) -> Result<(), Error> {
         let old = experiment.status.clone().unwrap_or_default();
         let progress = match old.observed_generation == experiment.metadata.generation.unwrap_or_default() {

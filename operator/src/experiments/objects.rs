@@ -30,9 +30,10 @@ use crate::{
 
 /// Label that Kubernetes sets on the pods of a Job. Its value is the Job's name.
 pub(super) const JOB_NAME_LABEL: &str = "batch.kubernetes.io/job-name";
-/// Time for which a finished Job and its logs are retained.
+/// Time for which a finished Job and its logs are retained, in seconds.
 const FINISHED_JOB_TTL_SECONDS: i32 = 3_600;
-/// Termination grace period of the experiment pod, during which the pod deletes its rooms.
+/// Termination grace period of the experiment pod, in seconds. The pod uses this time to delete its
+/// ChatRooms.
 const TERMINATION_GRACE_SECONDS: i64 = 30;
 
 fn metadata(experiment: &ChatExperiment, name: String) -> ObjectMeta {
@@ -63,8 +64,9 @@ pub(super) fn service_account(experiment: &ChatExperiment) -> ServiceAccount {
     }
 }
 
-/// Builds a NetworkPolicy that lets the experiment pod reach DNS, the API server and its rooms, even in a
-/// namespace that denies traffic by default.
+/// Builds the NetworkPolicy that allows egress from the experiment pod.
+///
+/// The pod must reach DNS, the API server and its chat rooms, even in a default-deny namespace.
 pub(super) fn network_policy(experiment: &ChatExperiment) -> NetworkPolicy {
     let name = experiment.name_any();
     NetworkPolicy {
@@ -81,7 +83,7 @@ pub(super) fn network_policy(experiment: &ChatExperiment) -> NetworkPolicy {
     }
 }
 
-/// Builds the RoleBinding that allows the experiment pod to create rooms in the experiment's namespace.
+/// Builds the RoleBinding that allows the experiment pod to create ChatRooms in its namespace.
 pub(super) fn role_binding(experiment: &ChatExperiment, role: &str, is_cluster_role: bool) -> RoleBinding {
     let account = names::experiment_account(&experiment.name_any());
     RoleBinding {
@@ -162,8 +164,8 @@ fn resources(experiment: &ChatExperiment) -> ResourceRequirements {
         .requirements()
 }
 
-/// Returns the image pull Secrets for the experiment pod: the operator's defaults, followed by those in the
-/// pod template of the experiment's rooms.
+/// Returns the image pull Secrets of the experiment pod: the operator's defaults, followed by the Secrets in
+/// `spec.room.podTemplate`.
 fn pull_secrets(experiment: &ChatExperiment, defaults: &Defaults) -> Vec<LocalObjectReference> {
     let own = experiment.spec.room.get("podTemplate");
     let own = own.and_then(|template| template.pointer("/spec/imagePullSecrets")?.as_array());

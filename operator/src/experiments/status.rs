@@ -15,8 +15,7 @@ use crate::{
     report::condition_types::{self, RoomCondition, with_transition_times},
 };
 
-/// Condition type that is true once the experiment has produced its results. Also the status summary in that
-/// state.
+/// Condition type and status summary of an experiment that has finished successfully.
 const COMPLETE: &str = "Complete";
 const FAILED: &str = "Failed";
 const RUNNING: &str = "Running";
@@ -36,7 +35,7 @@ pub(super) fn is_finished(status: &ChatExperimentStatus) -> bool {
     [COMPLETE, FAILED].contains(&status.summary.as_str())
 }
 
-fn status(
+fn build_status(
     experiment: &ChatExperiment,
     phase: Phase,
     progress: String,
@@ -71,14 +70,14 @@ fn status(
 
 /// Writes the status of an experiment, unless the status is unchanged. Fails with a conflict if the
 /// experiment was modified since it was read.
-pub async fn write(
+pub async fn write_status(
     client: &Client,
     experiment: &ChatExperiment,
     phase: Phase,
     progress: String,
     now: Timestamp,
 ) -> Result<(), kube::Error> {
-    let status = status(experiment, phase, progress, now);
+    let status = build_status(experiment, phase, progress, now);
     if experiment.status.as_ref() == Some(&status) {
         return Ok(());
     }
@@ -108,7 +107,7 @@ mod tests {
         }))
         .unwrap();
         let conditions = |phase| {
-            let status = status(&experiment, phase, String::new(), Timestamp::UNIX_EPOCH);
+            let status = build_status(&experiment, phase, String::new(), Timestamp::UNIX_EPOCH);
             assert_eq!(status.observed_generation, 2);
             let conditions = status.conditions.iter();
             let conditions = conditions.map(|condition| format!("{}={}", condition.type_, condition.status));

@@ -1,5 +1,5 @@
-//! Certificates that a room's authority signs. Pure: the same authority and window give the same
-//! bytes, signatures included.
+//! Issues the certificates of a room. The output is deterministic: the same authority and rotation window
+//! give the same bytes, including the signatures.
 
 use contract::config::PEER_NAME;
 use jiff::Timestamp;
@@ -9,13 +9,13 @@ use rcgen::{
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::{Authority, NODE_DNS_NAME, Window, keys::KeyRole};
+use super::{Authority, NODE_DNS_NAME, Window, keys::KeyRole, window::Validity};
 
-/// Subject name of the operator's client certificates. It is informational only.
+/// Common name in the operator's client certificates. It is informational only.
 const OPERATOR_NAME: &str = "operator.chatroom.dev";
 const BACKUP_NAME: &str = "backup.chatroom.dev";
 
-/// PEM-encoded TLS files for one end of a control port or peer connection.
+/// PEM-encoded certificate, private key and CA bundle for one side of a mutual TLS connection.
 #[derive(Clone, PartialEq, Eq)]
 pub struct TlsFiles {
     pub certificate: String,
@@ -26,13 +26,13 @@ pub struct TlsFiles {
 
 /// The operator's client certificate, with its private key and the certificate of the issuing CA.
 pub(super) struct ClientIdentity {
-    pub(super) authority: CertificateDer<'static>,
+    pub(super) ca_certificate: CertificateDer<'static>,
     pub(super) certificate: CertificateDer<'static>,
     pub(super) key: PrivateKeyDer<'static>,
 }
 
 impl Authority {
-    /// Returns the TLS files that a chat node uses for its control port at `now`.
+    /// Returns the TLS files with which a chat node serves its admin API at time `now`.
     pub fn control_files(&self, now: Timestamp) -> TlsFiles {
         let window = self.window(now);
         let issuer = self.issuer(Purpose::Control, window);
@@ -46,35 +46,34 @@ impl Authority {
         }
     }
 
-    /// Returns the TLS files for connections between chat nodes. The certificate is valid for both client and
-    /// server authentication.
+    /// Returns the TLS files for mutual TLS between the chat nodes of a room.
     ///
-    /// Nodes receive renewed certificates at different times, and cannot tell what their peers have received.
-    /// The CA bundle therefore already includes the CA of the next rotation window.
+    /// The CA bundle also includes the next CA, because nodes receive their renewed certificates at different
+    /// times.
     pub fn peer_files(&self, now: Timestamp) -> TlsFiles {
         let window = self.window(now);
         let issuer = self.issuer(Purpose::Peers, window);
         let key = self.key(KeyRole::Peer, window);
-        let both = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        let usages = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let trusted = [window.next(), window, window.previous()];
         TlsFiles {
-            certificate: sign(&leaf_params(window, PEER_NAME, &both), &key, &issuer).pem(),
+            certificate: sign(&leaf_params(window, PEER_NAME, &usages), &key, &issuer).pem(),
             key: key.serialize_pem(),
             ca_bundle: trusted.map(|window| self.issuer(Purpose::Peers, window).pem()).concat(),
         }
     }
 
-    /// Returns the TLS files that backup pods use to connect to a control port.
+    /// Returns the TLS files with which backup pods connect to a chat node's admin API.
     ///
-    /// The client certificate is from the previous rotation window, which chat nodes trust both before and
-    /// after they receive their renewed files.
+    /// The client certificate is issued by the previous CA. Chat nodes trust that CA both before and after
+    /// they receive their renewed files.
     pub fn backup_files(&self, now: Timestamp) -> TlsFiles {
         let window = self.window(now);
-        let signed_in = window.previous();
-        let key = self.key(KeyRole::Backup, signed_in);
-        let params = leaf_params(signed_in, BACKUP_NAME, &[ExtendedKeyUsagePurpose::ClientAuth]);
+        let previous = window.previous();
+        let key = self.key(KeyRole::Backup, previous);
+        let params = leaf_params(previous, BACKUP_NAME, &[ExtendedKeyUsagePurpose::ClientAuth]);
         TlsFiles {
-            certificate: sign(&params, &key, &self.issuer(Purpose::Control, signed_in)).pem(),
+            certificate: sign(&params, &key, &self.issuer(Purpose::Control, previous)).pem(),
             key: key.serialize_pem(),
             ca_bundle: window
                 .valid_windows()
@@ -83,34 +82,37 @@ impl Authority {
         }
     }
 
-    /// Returns the operator's client certificate for a rotation window. Its extended key usage prevents its
-    /// use as a chat node's certificate, and vice versa.
+    /// Issues the operator's client certificate for the given rotation window.
+    ///
+    /// The certificate is valid for client authentication only, so it cannot be used to impersonate a chat
+    /// node.
     pub(super) fn client_identity(&self, window: Window) -> ClientIdentity {
         let issuer = self.issuer(Purpose::Control, window);
         let key = self.key(KeyRole::Operator, window);
         let params = leaf_params(window, OPERATOR_NAME, &[ExtendedKeyUsagePurpose::ClientAuth]);
         ClientIdentity {
-            authority: issuer.der().clone(),
+            ca_certificate: issuer.der().clone(),
             certificate: sign(&params, &key, &issuer).der().clone(),
             key: PrivatePkcs8KeyDer::from(key.serialize_der()).into(),
         }
     }
 
     fn issuer(&self, purpose: Purpose, window: Window) -> CertifiedIssuer<'static, KeyPair> {
-        let (what, holder) = match purpose {
+        let (common_name, role) = match purpose {
             Purpose::Control => ("control of a chat room", KeyRole::Authority),
             Purpose::Peers => ("nodes of a chat room", KeyRole::PeerAuthority),
         };
-        // The window's number tells a room's authorities apart in a node's list of trusted ones.
-        // These names are part of the certificates, so they must never change.
-        let mut params = base_params(window, &format!("{what}, window {}", window.number()));
+        // The window number gives each CA in a chat node's trust store a distinct name. These names are part
+        // of the certificates, so they must never change.
+        let mut params = base_params(window, &format!("{common_name}, window {}", window.number()));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        CertifiedIssuer::self_signed(params, self.key(holder, window)).expect("all names in it are ASCII")
+        CertifiedIssuer::self_signed(params, self.key(role, window))
+            .expect("the certificate's names are ASCII")
     }
 }
 
-/// Purpose of the certificates that an authority signs.
+/// The kind of connection for which a CA issues certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
     Control,
@@ -127,7 +129,7 @@ fn leaf_params(window: Window, name: &str, usages: &[ExtendedKeyUsagePurpose]) -
 }
 
 fn base_params(window: Window, name: &str) -> CertificateParams {
-    let (not_before, not_after) = window.validity();
+    let Validity { not_before, not_after } = window.validity();
     let epoch = date_time_ymd(1970, 1, 1);
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -142,5 +144,5 @@ fn sign(
     key: &KeyPair,
     issuer: &CertifiedIssuer<'static, KeyPair>,
 ) -> rcgen::Certificate {
-    params.signed_by(key, issuer).expect("all names in it are ASCII")
+    params.signed_by(key, issuer).expect("the certificate's names are ASCII")
 }

@@ -1,4 +1,4 @@
-//! The operator's end of a TLS connection to a node.
+//! The operator's TLS client for connections to chat nodes.
 
 use std::sync::Arc;
 
@@ -13,36 +13,48 @@ use tokio_rustls::TlsConnector;
 
 use super::{Authority, certificates::ClientIdentity};
 
-/// Returns a TLS connector for the chat nodes of a room, with the certificates that are valid at `now`. A
-/// node that has missed recent rotations is accepted until its certificate expires.
+/// Builds a mutual TLS connector for the chat nodes of a room.
+///
+/// The connector trusts every CA of the room that is valid at `now`, so a node with an older certificate is
+/// accepted until that certificate expires.
 pub fn connector(authority: &Authority, now: Timestamp) -> TlsConnector {
     let mut trusted = RootCertStore::empty();
-    let mut own = Vec::new();
+    let mut client_certificates = Vec::new();
     for window in authority.window(now).valid_windows() {
-        let ClientIdentity { authority, certificate, key } = authority.client_identity(window);
+        let ClientIdentity { ca_certificate, certificate, key } = authority.client_identity(window);
         let key = sign::any_supported_type(&key).expect("ring supports Ed25519");
-        trusted.add(authority).expect("the authority was just created");
-        let issuer = trusted.subjects().pop().expect("it was just added");
-        own.push((issuer, Arc::new(CertifiedKey::new(vec![certificate], key))));
+        trusted.add(ca_certificate).expect("the CA certificate was just generated");
+        let issuer = trusted.subjects().pop().expect("a CA certificate was just added");
+        let certified_key = Arc::new(CertifiedKey::new(vec![certificate], key));
+        client_certificates.push(ClientCertificate { issuer, certified_key });
     }
     let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
         .expect("the provider has suites for both versions")
         .with_root_certificates(trusted)
-        .with_client_cert_resolver(Arc::new(ClientCertResolver(own)));
+        .with_client_cert_resolver(Arc::new(ClientCertResolver(client_certificates)));
     TlsConnector::from(Arc::new(config))
 }
 
-/// Client certificate resolver that holds the operator's certificates with their issuers, newest first.
+/// A client certificate of the operator, with the name of its issuer.
 #[derive(Debug)]
-struct ClientCertResolver(Vec<(DistinguishedName, Arc<CertifiedKey>)>);
+struct ClientCertificate {
+    issuer: DistinguishedName,
+    certified_key: Arc<CertifiedKey>,
+}
+
+/// Selects the client certificate to present to a chat node. The certificates are ordered newest first.
+#[derive(Debug)]
+struct ClientCertResolver(Vec<ClientCertificate>);
 
 impl ResolvesClientCert for ClientCertResolver {
-    /// Returns the newest certificate whose issuer the chat node trusts. Falls back to the newest
-    /// certificate, so that the reported error is the node's rejection.
-    fn resolve(&self, trusted: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        let known = self.0.iter().find(|(issuer, _)| trusted.contains(&issuer.as_ref()));
-        known.or(self.0.first()).map(|(_, certificate)| Arc::clone(certificate))
+    /// Returns the newest certificate whose issuer the chat node trusts.
+    ///
+    /// If there is no match, returns the newest certificate, so that the node reports why it rejects it.
+    fn resolve(&self, trusted_issuers: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let accepted =
+            self.0.iter().find(|certificate| trusted_issuers.contains(&certificate.issuer.as_ref()));
+        accepted.or(self.0.first()).map(|certificate| Arc::clone(&certificate.certified_key))
     }
 
     fn has_certs(&self) -> bool {

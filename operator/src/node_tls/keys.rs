@@ -1,4 +1,4 @@
-//! Derives keys from the operator's master key. Pure.
+//! Derives all keys from the operator's master key. The derivation is deterministic.
 
 use std::fmt;
 
@@ -9,11 +9,10 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 
 use super::Window;
 
-/// Length in bytes of a secret that keys are derived from, and of an Ed25519 key.
+/// Length of the master key and of every derived key, in bytes.
 pub(super) const SECRET_BYTES: usize = 32;
 
-/// HKDF salt. It separates these keys from other uses of the same secret, and from future versions of the
-/// derivation scheme.
+/// HKDF salt for domain separation. Its version suffix allows the derivation scheme to change.
 const SALT: &[u8] = b"chatroom.dev/control/1";
 
 /// PKCS #8 prefix of an Ed25519 private key, to which the 32 key bytes are appended (RFC 8410, section 7).
@@ -29,8 +28,10 @@ impl MasterKey {
         Self(secret)
     }
 
-    /// Derives the certificate authority of a room. The namespace is part of the derivation, so that a pod in
-    /// another namespace cannot impersonate the room's nodes by claiming its UID.
+    /// Derives the certificate authority of the room with the given namespace and UID.
+    ///
+    /// Including the namespace prevents a pod in another namespace from impersonating the room's nodes by
+    /// claiming the room's UID.
     pub fn authority(&self, namespace: &str, uid: &str) -> Authority {
         Authority(derive(&self.0, &["room", namespace, uid]))
     }
@@ -42,7 +43,7 @@ impl fmt::Debug for MasterKey {
     }
 }
 
-/// A room's certificate authority, represented by the secret from which all of the room's keys are derived.
+/// A room's certificate authority. Holds the secret from which all of the room's keys are derived.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Authority([u8; SECRET_BYTES]);
 
@@ -52,10 +53,10 @@ pub(super) enum KeyRole {
     Authority,
     Node,
     Operator,
-    /// The CA that signs only the certificates for connections between chat nodes.
+    /// The CA that issues the certificates for connections between chat nodes.
     PeerAuthority,
     Peer,
-    /// The pods that fetch backups from the control ports.
+    /// The backup pods, which authenticate as clients to the chat nodes.
     Backup,
 }
 
@@ -65,8 +66,8 @@ impl Authority {
         Window::containing(now, u32::from_be_bytes([a, b, c, d]))
     }
 
-    pub(super) fn key(&self, holder: KeyRole, window: Window) -> KeyPair {
-        let holder = match holder {
+    pub(super) fn key(&self, role: KeyRole, window: Window) -> KeyPair {
+        let role = match role {
             KeyRole::Authority => "authority",
             KeyRole::Node => "node",
             KeyRole::Operator => "operator",
@@ -74,7 +75,7 @@ impl Authority {
             KeyRole::Peer => "peer",
             KeyRole::Backup => "backup",
         };
-        let private_key = derive(&self.0, &["key", holder, &window.number().to_string()]);
+        let private_key = derive(&self.0, &["key", role, &window.number().to_string()]);
         let key = PrivatePkcs8KeyDer::from([ED25519_PKCS8_PREFIX.as_slice(), &private_key].concat());
         KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ED25519).expect("any 32 bytes are a key")
     }
@@ -86,8 +87,10 @@ impl fmt::Debug for Authority {
     }
 }
 
-/// Derives a secret for `purpose` with HKDF-SHA256 (RFC 5869). The parts of `purpose` are joined with `/`, so
-/// they must not contain `/` themselves, or two purposes could collide.
+/// Derives a secret from `secret` with HKDF-SHA256 (RFC 5869).
+///
+/// The elements of `purpose` are joined with `/` to form the HKDF info. They must not contain `/`, or two
+/// purposes could collide.
 fn derive(secret: &[u8; SECRET_BYTES], purpose: &[&str]) -> [u8; SECRET_BYTES] {
     let purpose = purpose.join("/");
     let mut key = [0; SECRET_BYTES];

@@ -1,4 +1,4 @@
-//! Loads the master key from a Secret in the operator's own namespace, which is created once.
+//! Loads the master key from a Secret in the operator's namespace, and creates that Secret on first use.
 
 use k8s_openapi::{ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use kube::{Api, Client, api::PostParams};
@@ -12,14 +12,17 @@ const SECRET_DATA_KEY: &str = "seed";
 /// Error returned when the master key cannot be loaded or created.
 #[derive(Debug, thiserror::Error)]
 pub enum MasterKeyError {
-    #[error("Secret {secret} cannot be read or created: {source}")]
+    #[error("cannot read or create the master key Secret {secret}: {source}")]
     ApiServer { secret: String, source: kube::Error },
     #[error(
-        "Secret {secret} has no key `{SECRET_DATA_KEY}` of {SECRET_BYTES} bytes: restore the Secret, or delete it \
-         and the operator creates a new one; nodes then get new certificates within minutes"
+        "the master key Secret {secret} must contain {SECRET_BYTES} bytes under the key `{SECRET_DATA_KEY}`. Restore \
+         the Secret, or delete it so that the operator creates a new one. With a new Secret, all chat nodes get new \
+         certificates within minutes"
     )]
     Unusable { secret: String },
-    #[error("the operating system provides no random numbers: {0}")]
+    #[error(
+        "cannot generate a master key, because the operating system's random number generator failed: {0}"
+    )]
     Randomness(getrandom::Error),
 }
 
@@ -30,17 +33,15 @@ pub async fn load_or_create(
     name: &str,
 ) -> Result<MasterKey, MasterKeyError> {
     let secret = || format!("{namespace}/{name}");
-    let unreachable = |source| MasterKeyError::ApiServer { secret: secret(), source };
+    let api_error = |source| MasterKeyError::ApiServer { secret: secret(), source };
     let api = Api::<Secret>::namespaced(client.clone(), namespace);
-    let found = match api.get_opt(name).await.map_err(unreachable)? {
+    let found = match api.get_opt(name).await.map_err(api_error)? {
         Some(found) => found,
         None => match api.create(&post_params(), &generate_secret(name)?).await {
             Ok(created) => created,
-            // Another replica has created it first.
-            Err(kube::Error::Api(status)) if status.code == 409 => {
-                api.get(name).await.map_err(unreachable)?
-            }
-            Err(error) => return Err(unreachable(error)),
+            // Another operator replica created the Secret first.
+            Err(kube::Error::Api(status)) if status.code == 409 => api.get(name).await.map_err(api_error)?,
+            Err(error) => return Err(api_error(error)),
         },
     };
     parse_master_key(&found).ok_or_else(|| MasterKeyError::Unusable { secret: secret() })

@@ -1,13 +1,15 @@
-//! Certificates for the nodes' control ports and for connections between nodes. Every room has its
-//! own certificate authorities (CAs), one for each of the two purposes. Their keys are derived, never stored.
+//! Certificates for the chat nodes' control ports and for connections between chat nodes. Every room has its
+//! own certificate authority (CA) for each of these two purposes.
 //!
-//! All keys are derived from the operator's [`MasterKey`], the room, and the time. The operator can
-//! derive the same keys again, so it reads no Secret in the namespaces of its rooms. Time is
-//! divided into [`Window`]s: in each window a room has another CA, and the CAs of
-//! neighbouring windows are valid at the same time.
+//! All keys are derived from the operator's [`MasterKey`], the room and the time. The operator can derive
+//! them again at any time, so it never has to read a Secret in a room's namespace.
 //!
-//! - `master_key.rs` loads the master key; `keys.rs` derives the others for each `window.rs`.
-//! - `certificates.rs` signs; `client.rs` is the operator's end of a connection.
+//! Time is divided into rotation windows. A room has new CAs in each window, and the certificates of adjacent
+//! windows overlap in validity.
+//!
+//! - `master_key.rs` loads the master key, and `keys.rs` derives all other keys from it.
+//! - `window.rs` defines the rotation windows.
+//! - `certificates.rs` issues certificates, and `client.rs` configures the operator's TLS client.
 
 mod certificates;
 mod client;
@@ -21,8 +23,9 @@ pub use keys::{Authority, MasterKey};
 pub use master_key::{MasterKeyError, load_or_create};
 pub use window::Window;
 
-/// DNS name in the control port certificate of every chat node. The signing CA, not the name, identifies the
-/// node's room.
+/// DNS name in the server certificate of every chat node.
+///
+/// All rooms use the same name. They are distinguished by the issuing CA.
 pub const NODE_DNS_NAME: &str = "chat-node.chatroom.dev";
 
 #[cfg(test)]

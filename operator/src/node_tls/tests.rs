@@ -1,4 +1,4 @@
-//! Tests of the certificates between nodes and operator, and between nodes.
+//! Tests of mutual TLS between the operator and chat nodes, and between chat nodes.
 
 use std::sync::{Arc, LazyLock};
 
@@ -20,8 +20,8 @@ fn master_key() -> MasterKey {
     MasterKey::new([7; 32])
 }
 
-/// UID of a room whose rotation window does not change within a day of the current time. The tests need such
-/// a room because TLS handshakes use the real clock.
+/// UID of a test room that does not rotate its certificates within a day of the current time. This matters
+/// because TLS handshakes use the real clock.
 static UID: LazyLock<String> = LazyLock::new(|| {
     let now = Timestamp::now();
     let mut uids = (0..).map(|number| format!("lounge-uid-{number}"));
@@ -36,11 +36,11 @@ fn lounge() -> Authority {
     master_key().authority("default", &UID)
 }
 
-/// Returns the start of the room's current window.
+/// Returns the start time of the room's current certificate rotation window.
 fn start_of_a_window(authority: &Authority) -> Timestamp {
     let now = Timestamp::now();
-    let (before, _) = authority.window(now).validity();
-    let start = Timestamp::from_second(i64::try_from(before.as_secs()).unwrap()).unwrap() + DAY;
+    let not_before = authority.window(now).validity().not_before;
+    let start = Timestamp::from_second(i64::try_from(not_before.as_secs()).unwrap()).unwrap() + DAY;
     assert!(authority.window(start) == authority.window(now));
     start
 }
@@ -73,8 +73,8 @@ pub(crate) fn acceptor(files: &TlsFiles) -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config.unwrap()))
 }
 
-/// Performs a TLS handshake with a simulated chat node and echoes one byte. Returns the node's error if there
-/// is one, otherwise the client's.
+/// Performs a TLS handshake with a mock chat node and echoes one byte. If both sides fail, returns the node's
+/// error.
 async fn exchange(node: &TlsFiles, operator: TlsConnector) -> Result<(), String> {
     exchange_as(NODE_DNS_NAME, node, operator).await
 }
@@ -120,7 +120,9 @@ fn certificates_are_deterministic_per_master_key_room_and_window() {
 fn windows_of_rooms_start_at_different_times() {
     let now = Timestamp::now();
     let starts: std::collections::BTreeSet<_> = (0..100)
-        .map(|number| master_key().authority("default", &format!("uid-{number}")).window(now).validity().0)
+        .map(|number| {
+            master_key().authority("default", &format!("uid-{number}")).window(now).validity().not_before
+        })
         .collect();
     assert_eq!(starts.len(), 100);
 }
@@ -135,7 +137,7 @@ fn windows_are_consecutive_and_their_certificates_overlap() {
     let [newest, _, oldest] = now.valid_windows();
     assert_eq!(newest, now);
     let end_of_window = u64::try_from((start + DAY * 30).as_second()).unwrap();
-    assert!(oldest.validity().1.as_secs() >= end_of_window, "valid until the window is over");
+    assert!(oldest.validity().not_after.as_secs() >= end_of_window, "valid until the window is over");
 }
 
 #[test]
@@ -152,8 +154,8 @@ async fn node_and_operator_authenticate_each_other() {
 #[tokio::test]
 async fn authentication_works_across_certificate_renewal() {
     let room = lounge();
-    // Certificates of the next window become valid only a day before it starts, not in the middle
-    // of the window before. So the test plays the most recent change of windows.
+    // The next window's certificates become valid only one day before that window starts, so the test replays
+    // the most recent rotation instead.
     let start = start_of_a_window(&room);
     let before = start - DAY;
     for (what, node, operator) in [
@@ -184,7 +186,7 @@ fn mismatched_connector(trusts: &Authority, presents: &Authority, now: Timestamp
 }
 
 fn authority_of(room: &Authority, now: Timestamp) -> CertificateDer<'static> {
-    room.client_identity(room.window(now)).authority
+    room.client_identity(room.window(now)).ca_certificate
 }
 
 fn client(
@@ -232,8 +234,8 @@ async fn peers_authenticate_each_other_across_renewal() {
     for (from, to) in [(&now, &now), (&last, &now), (&now, &last)] {
         connect_peers(from, to).await.unwrap();
     }
-    // A node with a renewed certificate is trusted by the others, whose certificates are older. The
-    // certificate becomes valid a day before its window.
+    // Nodes that still have the older files trust a renewed certificate. That certificate becomes valid one
+    // day before its window starts.
     assert_eq!(certificates(&now.ca_bundle)[0], certificates(&next.ca_bundle)[1]);
     assert_eq!(certificates(&now.ca_bundle)[1], certificates(&next.ca_bundle)[2]);
 }

@@ -1,33 +1,42 @@
-//! Certificate rotation windows: the periods during which a room's CA stays the same. Pure.
+//! Certificate rotation windows: the periods during which a room's CAs stay the same.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-/// Length of a certificate rotation window.
+/// Length of a certificate rotation window, in seconds.
 const WINDOW_SECONDS: i64 = 30 * 86_400;
-/// Lifetime of a certificate, measured from the start of its rotation window.
+/// Lifetime of a certificate in seconds, measured from the start of its rotation window.
 const VALIDITY_SECONDS: i64 = 3 * WINDOW_SECONDS;
-/// Time by which certificates are backdated, to tolerate clock skew.
+/// Number of seconds by which certificates are backdated to tolerate clock skew.
 const BACKDATE_SECONDS: i64 = 86_400;
 
-/// A 30-day certificate rotation window, numbered from the Unix epoch. Each room has its own offset
-/// (`shift`), so that rooms rotate at different times.
+/// A 30-day period during which a room uses the same certificates.
+///
+/// Windows are numbered from the Unix epoch. Each room has its own offset, so that rooms do not all rotate at
+/// once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Window {
     number: i64,
-    shift: i64,
+    offset_seconds: i64,
+}
+
+/// The validity period of a certificate. Both times are durations since the Unix epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    pub not_before: Duration,
+    pub not_after: Duration,
 }
 
 impl Window {
-    /// Returns the window that contains `now`. `hash` is derived from the room's identity and determines the
-    /// room's offset.
-    pub fn containing(now: Timestamp, hash: u32) -> Self {
-        let shift = i64::from(hash) % WINDOW_SECONDS;
-        Self { number: (now.as_second() + shift).div_euclid(WINDOW_SECONDS), shift }
+    /// Returns the window that contains `now`. `room_hash` determines the offset of the room's windows.
+    pub fn containing(now: Timestamp, room_hash: u32) -> Self {
+        let offset_seconds = i64::from(room_hash) % WINDOW_SECONDS;
+        Self { number: (now.as_second() + offset_seconds).div_euclid(WINDOW_SECONDS), offset_seconds }
     }
 
-    /// Returns this window and the two preceding windows, whose certificates are still valid, newest first.
+    /// Returns the windows whose certificates are valid during this window: this window and the previous two,
+    /// newest first.
     pub fn valid_windows(self) -> [Self; 3] {
         [self, self.before(1), self.before(2)]
     }
@@ -48,11 +57,13 @@ impl Window {
         self.number
     }
 
-    /// Returns the `notBefore` and `notAfter` times of this window's certificates, as durations since the
-    /// Unix epoch.
-    pub fn validity(self) -> (Duration, Duration) {
-        let start = self.number * WINDOW_SECONDS - self.shift;
+    /// Returns the validity period of the certificates issued in this window.
+    pub fn validity(self) -> Validity {
+        let start = self.number * WINDOW_SECONDS - self.offset_seconds;
         let since_1970 = |seconds: i64| Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
-        (since_1970(start - BACKDATE_SECONDS), since_1970(start + VALIDITY_SECONDS))
+        Validity {
+            not_before: since_1970(start - BACKDATE_SECONDS),
+            not_after: since_1970(start + VALIDITY_SECONDS),
+        }
     }
 }

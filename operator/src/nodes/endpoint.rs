@@ -1,4 +1,4 @@
-//! HTTP endpoint of a node.
+//! HTTP client for a chat node's admin API.
 
 use std::net::SocketAddr;
 
@@ -24,8 +24,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NodeEndpoint {
     pub(super) address: SocketAddr,
-    /// Certificate authority of the node's room. `None` for a node of an older version, which serves plain
-    /// HTTP on its admin port.
+    /// Certificate authority of the node's room. `None` for older chat nodes, which serve plain HTTP.
     pub(super) authority: Option<Authority>,
 }
 
@@ -51,12 +50,15 @@ impl NodeEndpoint {
             .map_err(format_with_causes)?;
         let stream = TcpStream::connect(self.address).await.map_err(format_with_causes)?;
         let Some(authority) = &self.authority else { return send(stream, request).await };
-        // Created for each connection: connections are long-lived, and the certificates change over
-        // time.
+        // Build a new connector for each connection, because certificates rotate. Connections are long-lived,
+        // so this is rare.
         let connector = node_tls::connector(authority, Timestamp::now());
         let name = ServerName::try_from(node_tls::NODE_DNS_NAME).expect("the name is a valid DNS name");
         let stream = connector.connect(name, stream).await.map_err(|error| {
-            format!("{} (a renewed certificate reaches a node within two minutes)", format_with_causes(error))
+            format!(
+                "{} (if the certificate was just renewed, the node receives it within two minutes)",
+                format_with_causes(error)
+            )
         })?;
         send(stream, request).await
     }

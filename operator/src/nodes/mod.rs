@@ -1,7 +1,8 @@
-//! Monitors the status of the chat nodes and sends them requests. Each running pod has its own
-//! monitoring task, which the pod watch starts and stops.
+//! Monitors the status of the chat nodes and sends them requests. Each running pod has its own monitoring
+//! task, which the pod watch starts and stops.
 //!
-//! `endpoint.rs`: how to reach a node. `status_stream.rs`: the monitoring task. `request.rs`: requests.
+//! `endpoint.rs` connects to a node, `status_stream.rs` contains the monitoring task, and `request.rs` sends
+//! commands.
 
 mod endpoint;
 mod request;
@@ -39,38 +40,39 @@ pub use request::NodeRequest;
 /// Last known state of a chat node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NodeView {
-    /// The first status request is in flight. It succeeds or fails within seconds.
+    /// The first status request has not completed yet. It succeeds or fails within seconds.
     Connecting,
     /// The node's status could not be read. Contains the reason.
     Unreachable(String),
     /// The node recently exited after a graceful drain.
     Stopped,
-    /// The node's latest status, received on a connection that has not failed since.
+    /// The node is reachable. Contains its latest status.
     Reported(Box<NodeStatus>),
 }
 
-/// Receiver of the rooms to reconcile because the status of a chat node has changed.
+/// Channel that receives the rooms to reconcile when a chat node's status changes.
 ///
-/// Triggers are dropped when the channel is full. This is safe: the room is then about to be reconciled
-/// anyway, and every room is also reconciled every few minutes.
+/// Messages are dropped when the channel is full. This is safe, because reconciles are then already pending
+/// and every room is also reconciled periodically.
 pub type ReconcileTriggers = mpsc::Receiver<ObjectRef<StoredRoom>>;
 
 /// Capacity of the channel of reconcile triggers.
 const TRIGGER_CAPACITY: usize = 1_024;
 
-/// Time for which the client counts of all of a room's nodes must be stable before clients are rebalanced.
+/// Time for which a room's client counts must be stable before its clients are rebalanced.
 ///
-/// Nodes report once per second, at different moments, so their counts are not comparable while many clients
-/// are connecting.
+/// Chat nodes report once per second, at different moments. Their counts are therefore not comparable while
+/// many clients are connecting.
 const REBALANCE_SETTLE_TIME: Duration = Duration::from_millis(1_500);
 
-/// Time after a drain during which an unreachable chat node counts as stopped. By then, the node should have
-/// restarted or its pod should be gone.
+/// Time after a graceful drain during which an unreachable chat node is reported as stopped.
+///
+/// After this time, the node should have restarted or its pod should be gone.
 const STOPPED_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Largest change in a node's client count that always counts as stable.
+/// Absolute tolerance for changes in a node's client count. Changes up to this size do not delay rebalancing.
 const STABLE_CLIENT_DELTA: u32 = 3;
-/// A change of up to `1 / STABLE_CLIENT_DIVISOR` of a node's client count also counts as stable.
+/// Relative tolerance for changes in a node's client count, as a divisor: 32 allows a change of 1/32.
 const STABLE_CLIENT_DIVISOR: u32 = 32;
 
 /// Tracks the status of all chat nodes, keyed by pod UID. A background task for each node does the I/O.
@@ -84,28 +86,28 @@ struct MonitoredNode {
     room: ObjectRef<StoredRoom>,
     endpoint: NodeEndpoint,
     view: NodeView,
-    /// The node's state when it last triggered a reconcile. Counters may have changed slightly since.
+    /// The node's state when it last triggered a reconcile. Used to detect significant changes.
     last_reconciled_view: NodeView,
-    /// When the nodes of this node's room were last asked to rebalance their clients.
+    /// When clients were last rebalanced in this node's room.
     last_rebalance_at: Option<Instant>,
     /// When the node's client count last changed significantly.
     clients_changed_at: Instant,
-    /// Time of the node's latest status report if that report said it was draining, otherwise `None`.
+    /// When the node last reported that it was draining. `None` if its latest status was not `Draining`.
     drained_at: Option<Instant>,
     task: AbortHandle,
-    /// Whether the pod watch has reported this pod since the watch last restarted.
-    seen: bool,
+    /// Whether the pod was seen since the pod watch last started a relist.
+    seen_since_relist: bool,
     /// Whether the node's pod is terminating.
-    is_stopping: bool,
+    is_terminating: bool,
 }
 
 impl MonitoredNode {
-    /// Returns whether the pod is terminating and its chat node does not respond, so it has no clients and
-    /// will get none.
+    /// Returns whether the pod is terminating and its chat node no longer responds.
     ///
-    /// A pod on a powered-off Kubernetes node stays in this state until the Node object is deleted.
+    /// Such a node serves no clients. If its Kubernetes node is powered off, the pod stays in this state
+    /// until the Node object is deleted.
     fn is_gone(&self) -> bool {
-        self.is_stopping && !matches!(self.view, NodeView::Reported(_))
+        self.is_terminating && !matches!(self.view, NodeView::Reported(_))
     }
 }
 
@@ -142,14 +144,16 @@ impl NodeMonitor {
         self.lock().clear();
     }
 
-    /// Handles an event of the pod watch.
+    /// Starts or stops monitoring tasks in response to a pod watch event.
     pub fn handle_pod_event(self: &Arc<Self>, event: &watcher::Event<Pod>) {
         match event {
             watcher::Event::Init => {
-                self.lock().values_mut().for_each(|monitored_node| monitored_node.seen = false);
+                self.lock().values_mut().for_each(|monitored_node| monitored_node.seen_since_relist = false);
             }
             watcher::Event::InitApply(pod) | watcher::Event::Apply(pod) => self.track_pod(pod),
-            watcher::Event::InitDone => self.lock().retain(|_, monitored_node| monitored_node.seen),
+            watcher::Event::InitDone => {
+                self.lock().retain(|_, monitored_node| monitored_node.seen_since_relist)
+            }
             watcher::Event::Delete(pod) => {
                 if let Some(uid) = pod.uid() {
                     self.lock().remove(&uid);
@@ -168,11 +172,11 @@ impl NodeMonitor {
             nodes.remove(&uid);
             return;
         };
-        let is_stopping = pod.metadata.deletion_timestamp.is_some();
+        let is_terminating = pod.metadata.deletion_timestamp.is_some();
         match nodes.get_mut(&uid) {
             Some(monitored_node) if monitored_node.endpoint == endpoint => {
-                monitored_node.seen = true;
-                monitored_node.is_stopping = is_stopping;
+                monitored_node.seen_since_relist = true;
+                monitored_node.is_terminating = is_terminating;
             }
             _ => {
                 let task = tokio::spawn(status_stream::stream_status(
@@ -189,8 +193,8 @@ impl NodeMonitor {
                     clients_changed_at: Instant::now(),
                     drained_at: None,
                     task: task.abort_handle(),
-                    seen: true,
-                    is_stopping,
+                    seen_since_relist: true,
+                    is_terminating,
                 };
                 nodes.insert(uid, monitored_node);
             }
@@ -208,8 +212,9 @@ impl NodeMonitor {
         let has_stopped = monitored_node.drained_at.is_some_and(|at| at.elapsed() < STOPPED_TIMEOUT);
         let view =
             if has_stopped && matches!(view, NodeView::Unreachable(_)) { NodeView::Stopped } else { view };
-        let (before, now) = (movable_clients(&monitored_node.view), movable_clients(&view));
-        if before.abs_diff(now) > (before / STABLE_CLIENT_DIVISOR).max(STABLE_CLIENT_DELTA) {
+        let (old_clients, new_clients) = (movable_clients(&monitored_node.view), movable_clients(&view));
+        let tolerance = (old_clients / STABLE_CLIENT_DIVISOR).max(STABLE_CLIENT_DELTA);
+        if old_clients.abs_diff(new_clients) > tolerance {
             monitored_node.clients_changed_at = Instant::now();
         }
         if needs_reconcile(&monitored_node.last_reconciled_view, &view) {
@@ -219,26 +224,26 @@ impl NodeMonitor {
         monitored_node.view = view;
     }
 
-    /// Returns whether clients may be rebalanced in the room of the pod `uid`, and if so records that a
-    /// rebalancing round has started.
+    /// Tries to start a round of client rebalancing in the room of the pod `uid`. Returns whether the round
+    /// may proceed.
     ///
-    /// Returns `false` while client counts are changing, or if the previous round is too recent for its
-    /// effect to be visible.
+    /// Returns `false` while client counts are still changing, or if the previous round was too recent to
+    /// have taken effect.
     pub fn try_start_rebalance(&self, uid: &str) -> bool {
         let mut nodes = self.lock();
         let Some(room) = nodes.get(uid).map(|monitored_node| monitored_node.room.clone()) else {
             return false;
         };
-        let is_early = |monitored_node: &MonitoredNode| {
+        let must_wait = |monitored_node: &MonitoredNode| {
             monitored_node.clients_changed_at.elapsed() < REBALANCE_SETTLE_TIME
                 || monitored_node.last_rebalance_at.is_some_and(|at| at.elapsed() < REBALANCE_INTERVAL)
         };
-        let mut of_room: Vec<_> =
+        let mut room_nodes: Vec<_> =
             nodes.values_mut().filter(|monitored_node| monitored_node.room == room).collect();
-        if of_room.iter().any(|monitored_node| is_early(monitored_node)) {
+        if room_nodes.iter().any(|monitored_node| must_wait(monitored_node)) {
             return false;
         }
-        for monitored_node in &mut of_room {
+        for monitored_node in &mut room_nodes {
             monitored_node.last_rebalance_at = Some(Instant::now());
         }
         true
@@ -265,8 +270,8 @@ impl NodeMonitor {
 
     /// Returns the number of client connections of each room, keyed by namespace and name.
     ///
-    /// A room is omitted if one of its nodes is unreachable, or if no node has reported yet. Otherwise an
-    /// autoscaler would mistake missing data for a drop in load.
+    /// Rooms with an unreachable node, or with no status yet, are omitted. Otherwise an autoscaler would
+    /// mistake missing data for a drop in load.
     pub fn connections(&self) -> BTreeMap<(String, String), u32> {
         let (mut connections, mut incomplete_rooms) = (BTreeMap::<_, u32>::new(), Vec::new());
         for monitored_node in self.lock().values().filter(|monitored_node| !monitored_node.is_gone()) {
@@ -294,7 +299,8 @@ impl NodeMonitor {
     }
 }
 
-/// Returns the number of clients that a chat node could move to other nodes, or 0 if its status is unknown.
+/// Returns the number of clients that a chat node could hand over to other nodes, or 0 if its status is
+/// unknown.
 fn movable_clients(view: &NodeView) -> u32 {
     match view {
         NodeView::Reported(status) => status.movable.unwrap_or_default(),
@@ -304,8 +310,8 @@ fn movable_clients(view: &NodeView) -> u32 {
 
 /// Returns the admin API endpoint of the chat node in `pod`, or `None` if the pod is not running.
 ///
-/// The control port is looked up in the pod's spec, so that nodes of older versions, which have none, can be
-/// monitored during an upgrade.
+/// Uses the TLS port if the pod declares one. Falls back to plain HTTP for older chat nodes, so that they can
+/// be monitored during an upgrade.
 fn endpoint(master_key: &MasterKey, pod: &Pod) -> Option<NodeEndpoint> {
     let status = pod.status.as_ref()?;
     if status.phase.as_deref() != Some("Running") {
@@ -326,8 +332,9 @@ fn endpoint(master_key: &MasterKey, pod: &Pod) -> Option<NodeEndpoint> {
     })
 }
 
-/// Returns whether a change in a chat node's state requires a reconcile. Changes to counters are ignored,
-/// unless the number of connections or movable clients changes by at least 10 %.
+/// Returns whether a change in a chat node's state requires a reconcile.
+///
+/// Changes to counters are ignored, unless a client count changes by at least 10 %.
 fn needs_reconcile(old: &NodeView, new: &NodeView) -> bool {
     match (old, new) {
         (NodeView::Reported(old), NodeView::Reported(new)) => {
@@ -339,8 +346,7 @@ fn needs_reconcile(old: &NodeView, new: &NodeView) -> bool {
     }
 }
 
-/// Returns the fields of a chat node's status that affect the room's status or the next planned step.
-/// Counters are excluded.
+/// Returns the fields of a chat node's status whose change requires a reconcile. Counters are excluded.
 fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
     let NodeStatus {
         version,
@@ -394,7 +400,7 @@ mod tests {
     use crate::testing;
 
     #[test]
-    fn endpoint_follows_from_the_pod() {
+    fn endpoint_is_derived_from_the_pod() {
         let master_key = MasterKey::new([7; 32]);
         let old = testing::pod("lounge-0", &json!({"phase": "Running", "podIP": "10.0.0.1"}));
         let plain = endpoint(&master_key, &old).unwrap();
@@ -457,7 +463,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn deleted_pod_counts_for_autoscalers_only_while_it_answers() {
+    async fn terminating_pod_counts_towards_load_only_while_reachable() {
         let node_monitor = two_nodes();
         let status = NodeStatus { connections: 50, ..testing::serving_node() };
         for uid in ["one", "two"] {
@@ -476,7 +482,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn node_that_ends_after_a_drain_is_not_called_silent() {
+    async fn node_that_exits_after_draining_is_stopped_not_unreachable() {
         let node_monitor = two_nodes();
         for (uid, state) in [("one", NodeState::Draining), ("two", NodeState::Serving)] {
             node_monitor
@@ -490,7 +496,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn silence_is_not_taken_for_fewer_connections() {
+    async fn room_with_an_unreachable_node_reports_no_connection_count() {
         let node_monitor = two_nodes();
         assert_eq!(node_monitor.connections(), BTreeMap::new(), "the operator has just started");
         let status = NodeStatus { connections: 50, ..testing::serving_node() };
@@ -504,20 +510,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clients_stay_while_many_arrive() {
+    async fn rebalancing_waits_for_stable_client_counts() {
         let node_monitor = two_nodes();
         let report = |uid: &str, clients| {
             let status = NodeStatus { movable: Some(clients), ..testing::serving_node() };
             node_monitor.update(uid, NodeView::Reported(status.into()));
         };
-        let long_ago = |node_monitor: &NodeMonitor| {
+        let skip_settle_time = |node_monitor: &NodeMonitor| {
             for monitored_node in node_monitor.lock().values_mut() {
                 monitored_node.clients_changed_at -= REBALANCE_SETTLE_TIME;
             }
         };
         report("one", 50);
         assert!(!node_monitor.try_start_rebalance("one"), "the other node may have as many");
-        long_ago(&node_monitor);
+        skip_settle_time(&node_monitor);
         report("two", 3);
         assert!(node_monitor.try_start_rebalance("one"));
         assert!(!node_monitor.try_start_rebalance("two"), "the room was asked just now");

@@ -9,30 +9,31 @@ use tokio::time::timeout;
 
 use super::NodeMonitor;
 
-/// Timeout for a chat node's response. Nodes accept or reject a request immediately, and carry it out
-/// asynchronously. The timeout is longer in tests, which may run on a slow host.
+/// Timeout for a chat node's response. It is longer in tests, which may run on a slow host.
+///
+/// A short timeout is enough, because nodes respond immediately and carry out the request asynchronously.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 120 } else { 5 });
-/// Maximum size of an error response body that is read.
+/// Maximum number of bytes read from the body of an error response.
 const MAX_REASON_BYTES: usize = 4 * 1024;
 
 /// A command that the operator sends to a chat node's admin API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeRequest<'a> {
-    /// Bootstraps the room's Raft groups on this member.
+    /// Bootstraps the room's Raft groups, with `member` as the first member.
     Bootstrap { member: &'a str },
-    /// Removes this member from the room's Raft membership.
+    /// Removes `member` from the room's Raft membership.
     Remove { member: &'a str },
-    /// Starts an unsafe recovery, in which the member continues as the only member after a loss of quorum.
+    /// Recovers from a loss of quorum by making the node the only Raft member. Data may be lost.
     UnsafeRecovery(&'a UnsafeRecoveryRequest),
     /// Asks the node to move some of its clients to other nodes.
     MoveClients(&'a MoveClientsRequest),
-    /// Notifies the node that all nodes of the room are about to be stopped for hibernation.
+    /// Notifies the node that the room is about to hibernate, which stops all of its nodes.
     Hibernate(&'a HibernateRequest),
 }
 
 impl NodeRequest<'_> {
-    /// Returns the HTTP method, path and body of the request, in a form that chat nodes of every version
-    /// accept.
+    /// Returns the HTTP method, path and body of the request. The encoding is compatible with all chat node
+    /// versions.
     pub(crate) fn to_http_parts(&self) -> (Method, String, Bytes) {
         let json = |body: serde_json::Result<Vec<u8>>| Bytes::from(body.expect("all keys are strings"));
         match self {
@@ -57,8 +58,8 @@ impl NodeRequest<'_> {
 impl NodeMonitor {
     /// Sends a request to the chat node in the pod `uid`.
     ///
-    /// Returns `true` if the node accepted the request as new, and `false` if it had nothing to do. The error
-    /// describes why the request was rejected or could not be sent.
+    /// Returns `true` if the node started the operation, and `false` if there was nothing to do. Fails if the
+    /// node is unreachable or rejects the request.
     pub async fn request(&self, uid: &str, request: NodeRequest<'_>) -> Result<bool, String> {
         let endpoint = self.lock().get(uid).map(|monitored_node| monitored_node.endpoint.clone());
         let endpoint = endpoint.ok_or("its pod is not running")?;
@@ -66,7 +67,7 @@ impl NodeMonitor {
         let response = async {
             let response = endpoint.request(method, &path, body).await?;
             let status = response.status();
-            // A node that does not know the member confirms that it has left.
+            // A 404 response means that the member has already been removed.
             let is_already_removed =
                 matches!(request, NodeRequest::Remove { .. }) && status == StatusCode::NOT_FOUND;
             if status.is_success() || is_already_removed {
@@ -74,10 +75,11 @@ impl NodeMonitor {
             }
             let body = Limited::new(response.into_body(), MAX_REASON_BYTES).collect().await;
             let reason = body.map_or_else(|_| Bytes::new(), http_body_util::Collected::to_bytes);
-            Err(format!("the node answered {status}: {}", String::from_utf8_lossy(&reason).trim()))
+            Err(format!("the node responded with {status}: {}", String::from_utf8_lossy(&reason).trim()))
         };
-        let response =
-            timeout(RESPONSE_TIMEOUT, response).await.unwrap_or_else(|_| Err("no answer in 5 s".into()));
+        let response = timeout(RESPONSE_TIMEOUT, response)
+            .await
+            .unwrap_or_else(|_| Err("no response within 5 s".into()));
         response.map_err(|why| format!("{}: {why}", endpoint.url(&path)))
     }
 }
@@ -97,9 +99,12 @@ mod tests {
         nodes::{MonitoredNode, NodeView, endpoint::NodeEndpoint},
     };
 
-    /// Sends a request to a mock chat node that replies with `answer`. Returns the raw HTTP request that the
-    /// mock received, and the result of the call.
-    async fn send_to_mock(request: NodeRequest<'_>, answer: &'static str) -> (String, Result<bool, String>) {
+    /// Sends a request to a mock chat node that replies with `response`. Returns the raw HTTP request that
+    /// the mock received, and the result of the call.
+    async fn send_to_mock(
+        request: NodeRequest<'_>,
+        response: &'static str,
+    ) -> (String, Result<bool, String>) {
         let authority = MasterKey::new([7; 32]).authority("default", "room-uid");
         let files = authority.control_files(Timestamp::now());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -114,8 +119,8 @@ mod tests {
             drained_at: None,
             clients_changed_at: std::time::Instant::now(),
             task: tokio::spawn(async {}).abort_handle(),
-            seen: true,
-            is_stopping: false,
+            seen_since_relist: true,
+            is_terminating: false,
         };
         node_monitor.lock().insert("uid".into(), monitored_node);
         let node = tokio::spawn(async move {
@@ -123,16 +128,16 @@ mod tests {
             let mut stream = node_tls::tests::acceptor(&files).accept(stream).await.unwrap();
             let mut request = Vec::new();
             // The body, where there is one, ends with a brace.
-            let is_whole = |request: &[u8]| {
+            let is_complete = |request: &[u8]| {
                 let end: &[u8] = if request.starts_with(b"POST") { b"}" } else { b"\r\n\r\n" };
                 request.ends_with(end)
             };
-            while !is_whole(&request) {
+            while !is_complete(&request) {
                 let mut piece = [0; 1024];
                 let length = stream.read(&mut piece).await.unwrap();
                 request.extend_from_slice(&piece[..length]);
             }
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
             stream.shutdown().await.unwrap();
             String::from_utf8(request).unwrap()
         });
@@ -142,23 +147,26 @@ mod tests {
 
     #[tokio::test]
     async fn bootstrap_and_remove_requests_name_the_member() {
-        let was_done = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
-        let (request, result) = send_to_mock(NodeRequest::Bootstrap { member: "c0ffee" }, was_done).await;
+        let ok = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
+        let (request, result) = send_to_mock(NodeRequest::Bootstrap { member: "c0ffee" }, ok).await;
         assert!(request.starts_with("POST /v1/found HTTP/1.1\r\n"), "{request}");
         assert!(request.ends_with("\r\n\r\n{\"member\":\"c0ffee\"}"), "{request}");
         assert_eq!(result, Ok(false));
-        let ordered = "HTTP/1.1 202 Accepted\r\ncontent-length: 0\r\n\r\n";
-        let (request, result) = send_to_mock(NodeRequest::Remove { member: "c0ffee" }, ordered).await;
+        let accepted = "HTTP/1.1 202 Accepted\r\ncontent-length: 0\r\n\r\n";
+        let (request, result) = send_to_mock(NodeRequest::Remove { member: "c0ffee" }, accepted).await;
         assert!(request.starts_with("DELETE /v1/members/c0ffee HTTP/1.1\r\n"), "{request}");
         assert_eq!(result, Ok(true));
     }
 
     #[tokio::test]
     async fn rejected_request_gives_the_reason() {
-        let refused = "HTTP/1.1 409 Conflict\r\ncontent-length: 22\r\n\r\nthis is another member";
-        let (_, result) = send_to_mock(NodeRequest::Bootstrap { member: "c0ffee" }, refused).await;
+        let conflict = "HTTP/1.1 409 Conflict\r\ncontent-length: 22\r\n\r\nthis is another member";
+        let (_, result) = send_to_mock(NodeRequest::Bootstrap { member: "c0ffee" }, conflict).await;
         let why = result.unwrap_err();
-        assert!(why.ends_with("/v1/found: the node answered 409 Conflict: this is another member"), "{why}");
+        assert!(
+            why.ends_with("/v1/found: the node responded with 409 Conflict: this is another member"),
+            "{why}"
+        );
         let unknown = "HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n";
         assert!(send_to_mock(NodeRequest::Bootstrap { member: "c0ffee" }, unknown).await.1.is_err());
         assert_eq!(

@@ -16,14 +16,13 @@ use crate::{backoff::Backoff, error::format_with_causes};
 /// Timeout for connecting and receiving the response headers. It is longer in tests, which may run on a slow
 /// host.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 120 } else { 3 });
-/// Maximum time between two status lines before the stream is considered dead. Chat nodes send one line per
-/// second.
+/// Maximum time to wait for the next line of the status stream. Chat nodes send one line per second.
 const LINE_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 120 } else { 5 });
-/// Maximum length of a status line. The status of a stateful room with 257 shards and seven voters per shard
-/// takes 100 kB.
+/// Maximum length of one line of the status stream, in bytes. A status with 257 shards and seven voters per
+/// shard takes about 100 kB.
 const MAX_LINE_BYTES: usize = 256 * 1024;
-/// Polling interval for a chat node that responds with a single status instead of a stream. It matches the
-/// interval of streamed updates.
+/// Interval for polling a chat node that does not stream its status. It matches the interval of streamed
+/// updates.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(250), max: Duration::from_secs(5) };
 
@@ -33,7 +32,7 @@ pub(super) async fn stream_status(node_monitor: Arc<NodeMonitor>, uid: String, e
     let mut failures = 0;
     loop {
         let why = match read_statuses(&node_monitor, &uid, &endpoint, &mut failures).await {
-            Ok(ResponseEnd::StreamClosed) => "it closed the connection".into(),
+            Ok(ResponseEnd::StreamClosed) => "the node closed the connection".into(),
             Ok(ResponseEnd::SingleStatus) => {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
@@ -41,19 +40,19 @@ pub(super) async fn stream_status(node_monitor: Arc<NodeMonitor>, uid: String, e
             Err(why) => why,
         };
         let why = format!("{} cannot be read: {why}", endpoint.url(status::STATUS));
-        tracing::debug!(pod.uid = uid, why, "the node is unreachable");
+        tracing::debug!(pod.uid = uid, why, "chat node is unreachable");
         node_monitor.update(&uid, NodeView::Unreachable(why));
         tokio::time::sleep(RETRY_BACKOFF.delay(failures)).await;
         failures = failures.saturating_add(1);
     }
 }
 
-/// The way in which a successful status response ended.
+/// How a successful status response ended.
 enum ResponseEnd {
     /// The chat node closed the stream because it is shutting down.
     StreamClosed,
-    /// The chat node sent a single status instead of a stream, because it has not opened its log yet. That
-    /// status remains valid until the next poll.
+    /// The chat node sent one status instead of a stream, because it is still starting and has not opened its
+    /// log. The status is valid until the next poll.
     SingleStatus,
 }
 
@@ -65,7 +64,7 @@ async fn read_statuses(
 ) -> Result<ResponseEnd, String> {
     let mut body = timeout(RESPONSE_TIMEOUT, open_stream(endpoint))
         .await
-        .map_err(|_| "no answer in 3 s".to_owned())??;
+        .map_err(|_| "no response within 3 s".to_owned())??;
     // Only a single status has a known length.
     let ended = if body.size_hint().exact().is_some() {
         ResponseEnd::SingleStatus
@@ -74,9 +73,11 @@ async fn read_statuses(
     };
     let (mut line, mut received) = (Vec::new(), false);
     loop {
-        let frame = timeout(LINE_TIMEOUT, body.frame()).await.map_err(|_| "no line in 5 s".to_owned())?;
+        let frame = timeout(LINE_TIMEOUT, body.frame())
+            .await
+            .map_err(|_| "no status update within 5 s".to_owned())?;
         let Some(frame) = frame else {
-            return if received { Ok(ended) } else { Err("it sent no status".into()) };
+            return if received { Ok(ended) } else { Err("the response contained no status".into()) };
         };
         let frame = match frame {
             Ok(frame) => frame,
@@ -88,7 +89,7 @@ async fn read_statuses(
         for piece in data.split_inclusive(|&byte| byte == b'\n') {
             line.extend_from_slice(piece);
             if line.len() > MAX_LINE_BYTES {
-                return Err(format!("a line is longer than {MAX_LINE_BYTES} bytes"));
+                return Err(format!("the status is longer than {MAX_LINE_BYTES} bytes"));
             }
             if line.ends_with(b"\n") {
                 let status: NodeStatus = serde_json::from_slice(&line).map_err(format_with_causes)?;
@@ -104,7 +105,7 @@ async fn read_statuses(
 async fn open_stream(endpoint: &NodeEndpoint) -> Result<Incoming, String> {
     let response = endpoint.request(Method::GET, &format!("{}?watch", status::STATUS), Bytes::new()).await?;
     if !response.status().is_success() {
-        return Err(format!("the node answered {}", response.status()));
+        return Err(format!("the node responded with {}", response.status()));
     }
     Ok(response.into_body())
 }
@@ -141,8 +142,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (node_monitor, triggers) = NodeMonitor::new(MasterKey::new([7; 32]));
         let address = listener.local_addr().unwrap();
-        // The endpoint that `handle_pod_event` derives from a pod. Its port differs from that of the test's
-        // listener.
+        // This is the endpoint that `handle_pod_event` would derive from a pod. The task connects to the
+        // test's listener instead.
         let endpoint = NodeEndpoint { address: ([127, 0, 0, 1], contract::ports::ADMIN).into(), authority };
         let streaming = stream_status(
             Arc::clone(&node_monitor),
@@ -159,8 +160,8 @@ mod tests {
             drained_at: None,
             clients_changed_at: std::time::Instant::now(),
             task: task.abort_handle(),
-            seen: true,
-            is_stopping: false,
+            seen_since_relist: true,
+            is_terminating: false,
         };
         node_monitor.lock().insert(UID.into(), monitored_node);
         (node_monitor, triggers, listener)
@@ -240,18 +241,19 @@ mod tests {
 
     #[tokio::test]
     async fn control_port_requires_the_certificate_of_the_room() {
-        let of = |uid| MasterKey::new([7; 32]).authority("default", uid);
-        let (node_monitor, mut triggers, listener) = monitor_mock_node_with(Some(of("room-uid"))).await;
+        let authority_of = |uid| MasterKey::new([7; 32]).authority("default", uid);
+        let (node_monitor, mut triggers, listener) =
+            monitor_mock_node_with(Some(authority_of("room-uid"))).await;
         let files = |authority: Authority| authority.control_files(Timestamp::now());
 
-        let stranger = node_tls::tests::acceptor(&files(of("another-uid")));
+        let other_room_node = node_tls::tests::acceptor(&files(authority_of("another-uid")));
         let (stream, _) = listener.accept().await.unwrap();
-        assert!(stranger.accept(stream).await.is_err());
+        assert!(other_room_node.accept(stream).await.is_err());
         triggers.recv().await.unwrap();
         let NodeView::Unreachable(why) = node_monitor.view(UID) else { panic!("the node was reached") };
         assert!(why.contains("https://127.0.0.1") && why.contains("certificate"), "{why}");
 
-        let node = node_tls::tests::acceptor(&files(of("room-uid")));
+        let node = node_tls::tests::acceptor(&files(authority_of("room-uid")));
         let (stream, _) = listener.accept().await.unwrap();
         let mut stream = node.accept(stream).await.unwrap();
         let length = stream.read(&mut [0; 1024]).await.unwrap();
@@ -277,16 +279,16 @@ mod tests {
     #[tokio::test]
     async fn single_response_is_kept_until_the_next_poll() {
         let (node_monitor, mut triggers, listener) = monitor_mock_node().await;
-        let once = async |state| {
+        let respond_once = async |state| {
             let (mut stream, _) = listener.accept().await.unwrap();
             assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);
             let body = line(state);
             let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", body.len());
             stream.write_all(&[head.into_bytes(), body].concat()).await.unwrap();
         };
-        once(NodeState::Recovering).await;
+        respond_once(NodeState::Recovering).await;
         triggers.recv().await.unwrap();
-        once(NodeState::Serving).await;
+        respond_once(NodeState::Serving).await;
         triggers.recv().await.unwrap();
         assert_eq!(
             node_monitor.view(UID),

@@ -1,9 +1,9 @@
-//! Objects of a room that was deleted without them, or restored from a backup. A new room of the
-//! same name adopts them.
+//! Adoption of orphaned objects. Objects are orphaned when their room is deleted without cascading, or when
+//! they are restored from a cluster backup. A new room with the same name adopts them.
 //!
-//! Such a room keeps the identity of the earlier one. The certificates and the log in a shared
-//! store belong to the identity, so nodes go on without a restart, and a stateless room finds its
-//! messages again. The same holds for a room that finds the retained volume of a managed store.
+//! The new room keeps the earlier room's identity (its UID). Certificates and the log in a shared store are
+//! tied to that identity, so the chat nodes keep running and a stateless room finds its messages again. The
+//! same applies to a room that finds the retained volume of a managed store.
 
 use std::sync::Arc;
 
@@ -17,17 +17,18 @@ use crate::{
     names, restore,
 };
 
-/// Returns whether the operator created `object` for a room called `room`, and the object has no owner.
+/// Returns whether `object` was created by the operator for the room named `room`, but has no owner
+/// reference.
 pub(super) fn is_orphan(object: &impl Resource, room: &str) -> bool {
     object.owner_references().is_empty()
         && object.labels().get(names::MANAGED_BY_LABEL).is_some_and(|by| by == names::OPERATOR)
         && object.labels().get(names::ROOM_LABEL).is_some_and(|of| of == room)
 }
 
-/// Returns the PVC of the room's managed store.
+/// Returns the PVC of the room's operator-managed database, if any.
 ///
-/// A PVC that is being deleted with an earlier room is added to `terminating` instead, because a store that
-/// started on it would lose its data at the next restart.
+/// If the PVC is being deleted along with an earlier room, adds it to `terminating` and returns `None`. A
+/// database that started on that PVC would lose its data at the next restart.
 pub(crate) fn store_claim(
     room: &ChatRoom,
     objects: &Objects,
@@ -37,7 +38,7 @@ pub(crate) fn store_claim(
     let Mode::Stateless(Stateless { store: Store::Managed(_), .. }) = room.spec.mode else { return None };
     let name = names::store_claim(&room.name_any());
     let claim = claims.iter().find(|claim| claim.name_any() == name)?;
-    // Earlier operators made the StatefulSet the owner.
+    // Older operator versions made the StatefulSet the owner of the PVC.
     let is_owned_by_set = claim.owner_references().iter().any(|owner| owner.kind == "StatefulSet");
     if objects.store_stateful_set.is_none()
         && (is_owned_by_set || restore::is_pending_deletion(claim, room.uid().as_deref()))
@@ -48,11 +49,10 @@ pub(crate) fn store_claim(
     Some(Arc::clone(claim))
 }
 
-/// Returns the identity that a room inherits from an earlier room, or `None` if the room is identified by its
-/// own UID.
+/// Returns the UID that a room inherits from an earlier room whose data it adopts. Returns `None` if the room
+/// uses its own UID.
 ///
-/// The identity comes from the user's annotation, from the room's recorded state, or from the pods or store
-/// volume that the room adopts.
+/// The UID comes from a user's annotation, the room's recorded state, or the adopted workload or PVC.
 pub(crate) fn identity(
     room: &ChatRoom,
     objects: &Objects,
@@ -61,18 +61,18 @@ pub(crate) fn identity(
     let has_started = room.status.as_ref().is_some_and(|status| status.feature_level.is_some());
     // A running StatefulSet keeps its identity: its volumes are the same under any identity, and a change
     // would make its pods look like those of another room.
-    let of_running_set =
+    let from_running_set =
         || identity_of_pods(objects).filter(|_| has_started && objects.stateful_set.is_some());
     let declared = || {
         let text = room.annotations().get(names::IDENTITY_ANNOTATION)?.trim();
         (!text.is_empty()).then(|| text.to_owned())
     };
-    // The room returns to its data when a wrong annotation is removed.
+    // The recorded identity leads the room back to its data after a wrong annotation is removed.
     let recorded =
         || DataRecord::from_room(room, objects).identity().or_else(|| room.status.as_ref()?.identity.clone());
     let retained =
         || store_claim.filter(|_| !has_started)?.annotations().get(names::IDENTITY_ANNOTATION).cloned();
-    let identity = of_running_set()
+    let identity = from_running_set()
         .or_else(declared)
         .or_else(recorded)
         .or_else(|| identity_of_pods(objects))

@@ -1,4 +1,4 @@
-//! The observed state of a room's backups and of its restore.
+//! The observed state of a room's backup and restore Jobs.
 //!
 //! The pods of these Jobs do not have the room label, because older operators treat every pod with that label
 //! as a chat node. They are therefore not cached, and are listed on demand while their Job is relevant to the
@@ -20,7 +20,7 @@ use crate::{api::ChatRoom, build::backup::BackupObjects, cron, error::Error, job
 #[derive(Clone, Debug, Default)]
 pub struct ObservedBackups {
     pub objects: BackupObjects,
-    /// The backup Jobs that are still relevant to the room's status, oldest first.
+    /// The backup Jobs that are running or that finished after the last recorded backup, oldest first.
     pub runs: Vec<JobRun>,
     /// Whether `runs` may be incomplete, because the Job cache has not synced since the operator started.
     pub is_incomplete: bool,
@@ -43,18 +43,19 @@ pub struct JobRun {
 }
 
 impl JobRun {
-    /// Returns whether the Job is complete or one of its pods has reported success.
+    /// Returns whether the Job has completed or one of its pods has reported success.
     ///
-    /// The pods are checked because a Job does not complete while a sidecar is running, or while a pod is on
-    /// a dead Kubernetes node.
+    /// Checking the pods is necessary because a running sidecar, or a pod on a dead Kubernetes node, keeps a
+    /// Job from completing.
     pub fn has_succeeded(&self) -> bool {
         jobs::is_complete(&self.job) || self.report().is_some()
     }
 
-    /// Returns the report from the termination message of a successful pod, if there is one.
+    /// Returns the backup report that a successful pod wrote to its termination message, if any.
     pub fn report(&self) -> Option<Report> {
-        let ends = self.pods.iter().filter_map(pods::last_exit);
-        ends.filter(|ended| ended.exit_code == 0)
+        let exits = self.pods.iter().filter_map(pods::last_exit);
+        exits
+            .filter(|ended| ended.exit_code == 0)
             .find_map(|ended| serde_json::from_str(ended.message.as_ref()?).ok())
     }
 }
@@ -71,18 +72,20 @@ pub(super) async fn observe(lookup: &mut Lookup<'_>, caches: &Caches) -> Result<
     let room = lookup.room;
     let name = room.name_any();
     let (backup, restore) = (names::backup(&name), names::restore_job(&name));
-    let backs_up = room.spec.backup.is_some();
-    let restores = crate::restore::is_pending(room);
+    let has_backups = room.spec.backup.is_some();
+    let is_restoring = crate::restore::is_pending(room);
     let objects = BackupObjects {
-        cron_job: lookup.get_optional(&caches.cron_jobs, &backup, backs_up).await?,
-        service: lookup.get_optional(&caches.services, &backup, backs_up || restores).await?,
-        network_policy: lookup.get_optional(&caches.network_policies, &backup, backs_up || restores).await?,
-        restore_job: lookup.get_optional(&caches.jobs.cache, &restore, restores).await?,
+        cron_job: lookup.get_optional(&caches.cron_jobs, &backup, has_backups).await?,
+        service: lookup.get_optional(&caches.services, &backup, has_backups || is_restoring).await?,
+        network_policy: lookup
+            .get_optional(&caches.network_policies, &backup, has_backups || is_restoring)
+            .await?,
+        restore_job: lookup.get_optional(&caches.jobs.cache, &restore, is_restoring).await?,
         restore_claim: None,
     };
     let is_incomplete = !caches.are_jobs_synced();
     let all = caches.jobs.of_room(&room.namespace().unwrap_or_default(), &name);
-    let cron_job = objects.cron_job.as_ref().filter(|_| backs_up).and_then(|cron_job| cron_job.uid());
+    let cron_job = objects.cron_job.as_ref().filter(|_| has_backups).and_then(|cron_job| cron_job.uid());
     let is_scheduled =
         |job: &Job| job.owner_references().iter().any(|owner| Some(&owner.uid) == cron_job.as_ref());
     let mut relevant_jobs: Vec<_> = all
@@ -100,25 +103,28 @@ pub(super) async fn observe(lookup: &mut Lookup<'_>, caches: &Caches) -> Result<
         None => None,
     };
     let awaited = objects.cron_job.as_deref().and_then(|cron_job| Some((cron_job, due_run_time(cron_job)?)));
-    let mut job_refusal = None;
+    let mut job_creation_error = None;
     if let Some((cron_job, since)) = awaited {
         let namespace = room.namespace().unwrap_or_default();
         let event = refused_pods::last_failure(lookup.client, &namespace, cron_job).await?;
         let event = event.filter(|event| event.last_timestamp.as_ref().is_some_and(|at| at.0 >= since));
-        job_refusal = event.and_then(|event| event.message);
+        job_creation_error = event.and_then(|event| event.message);
     }
     let awaits_job = awaited.is_some();
-    Ok(ObservedBackups { objects, runs, is_incomplete, awaits_job, job_creation_error: job_refusal, restore })
+    Ok(ObservedBackups { objects, runs, is_incomplete, awaits_job, job_creation_error, restore })
 }
 
-/// Returns the scheduled time of a run that is due but has no Job yet.
+/// Returns the scheduled time of a CronJob run that is due but has no Job yet. Returns `None` if there is no
+/// such run.
 fn due_run_time(cron_job: &CronJob) -> Option<Timestamp> {
     let mut active = cron_job.status.iter().flat_map(|status| status.active.iter().flatten());
     cron::pending_run(cron_job).filter(|at| *at <= Timestamp::now() && active.next().is_none())
 }
 
-/// Returns whether a backup Job is relevant to the room's status: it is still running, or it finished after
-/// the last successful backup and is not the Job that took that backup.
+/// Returns whether a backup Job can still affect the room's status.
+///
+/// This is the case while the Job is running, or if it finished after the last recorded backup. The Job that
+/// took that backup is excluded.
 fn is_relevant(job: &Job, room: &ChatRoom) -> bool {
     let Some(last) = room.status.as_ref().and_then(|status| status.last_backup.as_ref()) else { return true };
     // Users may reuse the previous Job's name, so compare the creation time too.
@@ -136,10 +142,10 @@ async fn load_job_run(lookup: &Lookup<'_>, job: Arc<Job>) -> Result<JobRun, Erro
     let listed = Api::<Pod>::namespaced(lookup.client.clone(), &namespace).list(&of_job).await;
     let mut pods = listed.map_err(|source| Error::read("pods of Job", &job.name_any(), source))?.items;
     pods.sort_by_key(ResourceExt::creation_timestamp);
-    let refusal = if pods.is_empty() && !jobs::is_complete(&job) {
+    let pod_creation_error = if pods.is_empty() && !jobs::is_complete(&job) {
         refused_pods::last_failure_message(lookup.client, &namespace, job.as_ref()).await?
     } else {
         None
     };
-    Ok(JobRun { job, pods, pod_creation_error: refusal })
+    Ok(JobRun { job, pods, pod_creation_error })
 }

@@ -18,7 +18,7 @@ use kube::{
 
 use super::caches::{StoredRoom, room_of};
 
-/// A reflector cache whose objects can be looked up by room.
+/// A reflector cache with an index by room.
 pub struct ByRoom<K>
 where
     K: Resource<DynamicType = ()> + Clone + 'static,
@@ -27,8 +27,8 @@ where
     index: Arc<Index>,
 }
 
-/// Maps each room to the names of its objects. The index may contain stale names, but includes every object
-/// in the cache.
+/// Maps each room to the names of its cached objects. The index may also contain names that are no longer in
+/// the cache.
 #[derive(Default)]
 pub(super) struct Index(Mutex<Names>);
 
@@ -49,7 +49,7 @@ where
         Self { cache, index }
     }
 
-    /// Returns the cached objects that have the room's label, sorted by name.
+    /// Returns the cached objects that belong to a room, sorted by name.
     pub fn of_room(&self, namespace: &str, room: &str) -> Vec<Arc<K>> {
         let room = ObjectRef::new(room).within(namespace);
         let names = self.index.names().by_room.get(&room).cloned().unwrap_or_default();
@@ -79,9 +79,9 @@ impl Index {
             }
             Event::Delete(object) => {
                 let Some(room) = room_of(object) else { return };
-                if let Some(of_room) = names.by_room.get_mut(&room) {
-                    of_room.remove(&object.name_any());
-                    if of_room.is_empty() {
+                if let Some(room_names) = names.by_room.get_mut(&room) {
+                    room_names.remove(&object.name_any());
+                    if room_names.is_empty() {
                         names.by_room.remove(&room);
                     }
                 }
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_room_finds_its_own_objects_after_every_kind_of_change() {
+    fn index_follows_every_kind_of_watch_event() {
         let (cache, mut writer) = reflector::store::<Pod>();
         let index = Arc::<Index>::default();
         let pods = ByRoom::new(cache, Arc::clone(&index));
@@ -114,7 +114,7 @@ mod tests {
             writer.apply_watcher_event(&event);
             index.record(&event);
         };
-        let of = |namespace: &str, room: &str| -> Vec<String> {
+        let pod_names = |namespace: &str, room: &str| -> Vec<String> {
             pods.of_room(namespace, room).iter().map(|pod| pod.name_any()).collect()
         };
         apply(Event::Init);
@@ -123,21 +123,21 @@ mod tests {
         apply(Event::InitApply(pod("team", "bar-0", "bar")));
         apply(Event::InitApply(pod("other", "lounge-0", "lounge")));
         apply(Event::InitDone);
-        assert_eq!(of("team", "lounge"), ["lounge-0", "lounge-1"]);
-        assert_eq!(of("other", "lounge"), ["lounge-0"]);
+        assert_eq!(pod_names("team", "lounge"), ["lounge-0", "lounge-1"]);
+        assert_eq!(pod_names("other", "lounge"), ["lounge-0"]);
 
         apply(Event::Apply(pod("team", "lounge-2", "lounge")));
         apply(Event::Delete(pod("team", "lounge-0", "lounge")));
         apply(Event::Apply(pod("team", "lounge-1", "bar")));
-        assert_eq!(of("team", "lounge"), ["lounge-2"]);
-        assert_eq!(of("team", "bar"), ["bar-0", "lounge-1"]);
+        assert_eq!(pod_names("team", "lounge"), ["lounge-2"]);
+        assert_eq!(pod_names("team", "bar"), ["bar-0", "lounge-1"]);
 
-        // While the watch starts again, the cache still shows the old list.
+        // During a relist, the cache still holds the old objects.
         apply(Event::Init);
         apply(Event::InitApply(pod("team", "lounge-3", "lounge")));
-        assert_eq!(of("team", "lounge"), ["lounge-2"]);
+        assert_eq!(pod_names("team", "lounge"), ["lounge-2"]);
         apply(Event::InitDone);
-        assert_eq!(of("team", "lounge"), ["lounge-3"]);
-        assert_eq!(of("team", "bar"), Vec::<String>::new());
+        assert_eq!(pod_names("team", "lounge"), ["lounge-3"]);
+        assert_eq!(pod_names("team", "bar"), Vec::<String>::new());
     }
 }

@@ -1,7 +1,7 @@
-//! Caches of the leader, and the watches that fill them.
+//! The leader's caches of Kubernetes objects, and the watches that fill them.
 //!
-//! Every kind has a reflector of its own. kube's `Controller::owns` would only trigger reconciles,
-//! but `observe` also has to read the objects.
+//! Every kind has its own reflector. kube's `Controller::owns` would only trigger reconciles, but `observe`
+//! also has to read the objects.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -37,21 +37,22 @@ use super::{
 };
 use crate::{api::ChatRoom, names, nodes::NodeMonitor, watch_scope::WatchScope};
 
-/// Maximum number of objects per page of a list request. Small pages limit memory use: all caches are filled
-/// concurrently, and the allocator retains the memory used for the responses.
+/// Maximum number of objects per page of a list request.
+///
+/// Small pages limit memory use, because all caches are filled concurrently and the allocator retains freed
+/// memory.
 const PAGE_SIZE: u32 = 50;
 
-/// A ChatRoom that may have failed to deserialize. The guard keeps one malformed room from blocking all other
+/// A ChatRoom, or the error from deserializing it. This keeps one malformed room from blocking all other
 /// rooms.
 pub type StoredRoom = DeserializeGuard<ChatRoom>;
 
 /// Caches of the rooms and of all objects that belong to them.
 pub struct Caches {
-    /// Resolves once the initial list has been loaded into every cache except `rooms`, `autoscalers`,
-    /// `cron_jobs` and `jobs`.
+    /// Resolves once the caches that every reconcile needs have synced. These are all caches except `rooms`,
+    /// `autoscalers`, `cron_jobs` and `jobs`.
     ready: Shared<BoxFuture<'static, ()>>,
-    /// Resolves once the initial list has been loaded into `jobs`. Reconciles check this future but do not
-    /// wait for it.
+    /// Resolves once the `jobs` cache has synced. Reconciles do not wait for it.
     jobs_ready: Shared<BoxFuture<'static, ()>>,
     pub rooms: Store<StoredRoom>,
     pub service_accounts: Store<Packed<ServiceAccount>>,
@@ -69,7 +70,7 @@ pub struct Caches {
     pub autoscalers: ByRoom<Autoscaler>,
     pub cron_jobs: Store<Packed<CronJob>>,
     pub jobs: ByRoom<Packed<Job>>,
-    /// Leases held by namespace-scoped operators. Empty if this operator is itself namespace-scoped.
+    /// Leases of operators that manage a single namespace. Empty unless this operator watches all namespaces.
     pub namespace_leases: Store<Lease>,
     pub node_monitor: Arc<NodeMonitor>,
     pub mutated_objects: MutatedObjects,
@@ -80,8 +81,8 @@ pub struct Caches {
 pub type Watches = BoxStream<'static, Result<ObjectRef<StoredRoom>, watcher::Error>>;
 
 impl Caches {
-    /// Creates caches and watches for the rooms in `scope`, and for all objects in `scope` that have the room
-    /// label.
+    /// Creates the caches for the ChatRooms in `scope` and for their objects. Also returns the stream that
+    /// keeps the caches up to date.
     pub fn watch(client: &Client, scope: &WatchScope, node_monitor: Arc<NodeMonitor>) -> (Self, Watches) {
         let scope = CacheBuilder { client, scope };
         let (rooms, room_changes) = {
@@ -160,19 +161,22 @@ impl Caches {
         (caches, changes)
     }
 
-    /// Records how admission policies mutated an object of a room. `stored` is the hash of the mutated
-    /// object, or `None` if the object was stored as applied.
-    pub fn record_mutation(&self, room: &ChatRoom, object: &str, stored: Option<String>) {
+    /// Records whether an admission policy mutated one of the room's objects.
+    ///
+    /// `stored_hash` is the hash of the mutated object, or `None` if the object was stored unchanged.
+    pub fn record_mutation(&self, room: &ChatRoom, object: &str, stored_hash: Option<String>) {
         self.mutated_objects
-            .record(&names::room_key(room), object, stored, |room| has_room(&self.rooms, room));
+            .record(&names::room_key(room), object, stored_hash, |room| has_room(&self.rooms, room));
     }
 
     pub(super) fn are_jobs_synced(&self) -> bool {
         self.jobs_ready.clone().now_or_never().is_some()
     }
 
-    /// Waits until the caches that a reconcile depends on have loaded their initial list. A cache whose watch
-    /// has stopped counts as ready, because this operator is then about to give up leadership.
+    /// Waits until the caches that a reconcile needs have synced.
+    ///
+    /// A cache whose watch has stopped counts as synced, because the operator is then about to give up
+    /// leadership.
     pub async fn wait_until_ready(&self) {
         self.ready.clone().await;
     }
@@ -182,10 +186,10 @@ fn join_shared(ready: impl IntoIterator<Item = BoxFuture<'static, ()>>) -> Share
     join_all(ready).map(drop).boxed().shared()
 }
 
-/// Returns a future that resolves when `cache` has loaded its initial list.
+/// Returns a future that resolves when `cache` has synced.
 ///
-/// A `Store` wakes only its most recent waiter, so call this once per cache and share the future. The
-/// controller is already the waiter for the room cache.
+/// Call this only once per cache and share the future, because a `Store` wakes only its most recent waiter.
+/// Do not call it for the ChatRoom cache, which the controller waits for.
 fn until_ready<K>(cache: &Store<K>) -> BoxFuture<'static, ()>
 where
     K: Resource<DynamicType = ()> + Clone + Send + Sync + 'static,
@@ -200,10 +204,11 @@ struct CacheBuilder<'a> {
 }
 
 impl CacheBuilder<'_> {
-    /// Returns a cache of the selected objects, and the stream of their events.
+    /// Creates a cache of the objects that `config` selects. Returns the cache and its stream of watch
+    /// events.
     fn cached<K>(
         &self,
-        which: watcher::Config,
+        config: watcher::Config,
         prepare: fn(&mut K),
     ) -> (Store<K>, impl Stream<Item = watcher::Result<watcher::Event<K>>> + Send + 'static)
     where
@@ -211,14 +216,14 @@ impl CacheBuilder<'_> {
         K: Clone + std::fmt::Debug + serde::de::DeserializeOwned + Send + Sync + 'static,
     {
         let (reader, writer) = reflector::store();
-        let which = which.page_size(PAGE_SIZE);
+        let config = config.page_size(PAGE_SIZE);
         let watch =
-            watcher(self.scope.api::<K>(self.client), which).modify(strip_unused_fields).modify(prepare);
+            watcher(self.scope.api::<K>(self.client), config).modify(strip_unused_fields).modify(prepare);
         (reader, reflector::reflector(writer, watch).default_backoff())
     }
 
-    /// Returns a cache of the objects with the room label, and a stream of the rooms whose objects
-    /// change or are deleted.
+    /// Creates a cache of the objects that have the room label. Also returns a stream of the rooms whose
+    /// objects change.
     fn labelled<K>(&self, on_event: impl Fn(&watcher::Event<K>) + Send + 'static) -> (Store<K>, Watches)
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -228,8 +233,8 @@ impl CacheBuilder<'_> {
         (reader, changed_rooms(events.inspect_ok(on_event)))
     }
 
-    /// Returns a cache of the HorizontalPodAutoscalers in the scope, and a stream of the rooms whose
-    /// autoscalers change.
+    /// Creates the cache of HorizontalPodAutoscalers. Also returns a stream of the rooms whose autoscalers
+    /// change.
     fn autoscalers(&self) -> (ByRoom<Autoscaler>, Watches) {
         let index = Arc::<Index>::default();
         let recording = Arc::clone(&index);
@@ -237,7 +242,8 @@ impl CacheBuilder<'_> {
         (ByRoom::new(reader, index), changed_rooms(events.inspect_ok(move |event| recording.record(event))))
     }
 
-    /// Like [`Self::labelled`], but also indexes the cache by room.
+    /// Creates a cache of the objects that have the room label, indexed by room. Also returns a stream of the
+    /// rooms whose objects change.
     fn indexed<K>(&self, on_event: impl Fn(&watcher::Event<K>) + Send + 'static) -> (ByRoom<K>, Watches)
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -252,15 +258,16 @@ impl CacheBuilder<'_> {
         (ByRoom::new(reader, index), rooms)
     }
 
-    /// Returns a cache of the Leases of operators that watch single namespaces, and a stream of
-    /// the rooms in namespaces whose Lease is created or deleted. Both are empty if this operator
-    /// itself watches a single namespace.
+    /// Creates the cache of the Leases that namespace-scoped operators hold.
+    ///
+    /// Also returns a stream of the rooms to reconcile when such a Lease is created or deleted. Both are
+    /// empty unless this operator watches all namespaces.
     fn namespace_leases(&self, rooms: Store<StoredRoom>) -> (Store<Lease>, Watches) {
         if *self.scope != WatchScope::AllNamespaces {
             return (reflector::store().0, stream::empty().boxed());
         }
-        let which = watcher::Config::default().fields(&format!("metadata.name={}", names::NAMESPACE_LEASE));
-        let (reader, events) = self.cached::<Lease>(which, |lease| {
+        let config = watcher::Config::default().fields(&format!("metadata.name={}", names::NAMESPACE_LEASE));
+        let (reader, events) = self.cached::<Lease>(config, |lease| {
             super::other_operator::clamp_renew_time(lease, jiff::Timestamp::now());
         });
         let mut leased_namespaces = BTreeSet::new();
@@ -277,27 +284,29 @@ impl CacheBuilder<'_> {
     }
 }
 
-/// Drops 403 errors of the initial list from a watch. This lets the operator run without a resource kind that
-/// outdated RBAC rules do not allow it to watch.
+/// Filters out the 403 errors of a watch's initial list request.
+///
+/// This lets the operator run with outdated RBAC rules that do not cover the watched kind.
 fn ignore_forbidden(changes: Watches) -> Watches {
     let is_forbidden = |error: &watcher::Error| matches!(error, watcher::Error::InitialListFailed(kube::Error::Api(status)) if status.code == 403);
     changes.filter(move |change| ready(!change.as_ref().is_err_and(is_forbidden))).boxed()
 }
 
-/// Returns the rooms to which the changed or deleted objects belong.
+/// Maps a stream of watch events to the rooms that the affected objects belong to.
 fn changed_rooms<K: Resource<DynamicType = ()> + Send + 'static>(
     events: impl Stream<Item = watcher::Result<watcher::Event<K>>> + Send + 'static,
 ) -> Watches {
     events.touched_objects().try_filter_map(|object| ready(Ok(room_of(&object)))).boxed()
 }
 
-/// Returns whether the cache contains the room with the given [`names::room_key`].
+/// Returns whether the cache contains the room `key`, given as `namespace/name`.
 pub fn has_room(rooms: &Store<StoredRoom>, key: &str) -> bool {
     let (namespace, name) = key.split_once('/').unwrap_or_default();
     rooms.get(&ObjectRef::new(name).within(namespace)).is_some()
 }
 
-/// Removes metadata that the operator never reads and that makes up half of an object's size.
+/// Removes `managedFields` and kubectl's last-applied annotation to save memory. The operator never reads
+/// them, and they make up half of an object's size.
 pub(super) fn strip_unused_fields(object: &mut impl Resource) {
     object.managed_fields_mut().clear();
     object.annotations_mut().remove("kubectl.kubernetes.io/last-applied-configuration");
@@ -320,7 +329,7 @@ fn changed_namespace(
     }
 }
 
-/// Returns a reference to the room in the object's room label, or `None` if the label is missing.
+/// Returns a reference to the room that an object belongs to, or `None` if the object has no room label.
 pub fn room_of(object: &impl Resource) -> Option<ObjectRef<StoredRoom>> {
     let namespace = object.meta().namespace.as_deref()?;
     let room = object.meta().labels.as_ref()?.get(names::ROOM_LABEL)?;
@@ -336,7 +345,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn every_reconcile_hears_that_the_caches_are_ready() {
+    async fn all_waiting_reconciles_wake_when_the_caches_are_ready() {
         let (cache, mut writer) = reflector::store::<Lease>();
         let ready = join_shared([until_ready(&cache)]);
         let reconciles = [(); 3].map(|()| tokio::spawn(ready.clone()));

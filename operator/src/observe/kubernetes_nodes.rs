@@ -1,5 +1,7 @@
+//! Finds the Kubernetes nodes that hold node-local volumes, and their state.
+//!
 //! A network volume is not tied to a Kubernetes node, even though its PVC records the node for which it was
-//! provisioned. Only the PersistentVolume's node affinity says where it can be used.
+//! provisioned. Only the PersistentVolume's node affinity says where the volume can be used.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -36,7 +38,7 @@ impl KubernetesNodeState {
         if blocking.clone().any(|key| key == names::OUT_OF_SERVICE_TAINT) {
             return Self::Gone;
         }
-        // Uncordoning does not help while there is another taint.
+        // Report any other taint before the cordon taint, because uncordoning alone would not help.
         let first = blocking.min_by_key(|key| *key == names::CORDON_TAINT);
         first.map_or(Self::Schedulable, |taint| Self::Tainted { taint: taint.clone() })
     }
@@ -47,18 +49,18 @@ fn selected_node(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.annotations().get(names::SELECTED_NODE_ANNOTATION).map(String::as_str)
 }
 
-/// Returns the Kubernetes node to which a volume's node affinity pins it, or `None` if the volume is not
-/// pinned to one node.
+/// Returns the Kubernetes node that a volume is pinned to by its node affinity, or `None` if it is not pinned
+/// to one node.
 ///
-/// `selected` is the node for which the volume was provisioned. It is needed to recognize the driver-specific
-/// labels that hold a node's name.
-fn pinned_node(volume: &PersistentVolume, selected: Option<&str>) -> Option<String> {
+/// `selected_node` is the node for which the volume was provisioned. It is used to recognize CSI drivers' own
+/// hostname labels.
+fn pinned_node(volume: &PersistentVolume, selected_node: Option<&str>) -> Option<String> {
     let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
     let [term] = &affinity.node_selector_terms[..] else { return None };
     term.match_expressions.iter().flatten().find_map(|expression| {
         let [value] = expression.values.as_deref()? else { return None };
-        let names_host = expression.key == names::HOST_LABEL || Some(value.as_str()) == selected;
-        (expression.operator == "In" && names_host).then(|| selected.unwrap_or(value).to_owned())
+        let is_host_label = expression.key == names::HOST_LABEL || Some(value.as_str()) == selected_node;
+        (expression.operator == "In" && is_host_label).then(|| selected_node.unwrap_or(value).to_owned())
     })
 }
 
@@ -104,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn volume_on_the_network_belongs_to_no_kubernetes_node() {
+    fn network_volume_is_not_pinned_to_a_kubernetes_node() {
         let host = |key: &str, value: &str| {
             let expressions = json!([{"key": key, "operator": "In", "values": [value]}]);
             let terms = json!([{"matchExpressions": expressions}]);

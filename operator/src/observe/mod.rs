@@ -53,31 +53,31 @@ pub use mutations::{MutatedObjects, Mutations};
 pub use other_operator::{OtherOperator, managed_by_another};
 use packed::Packed;
 
-/// The observed cluster state of a room. `objects` contains only objects that belong to the room. Name
-/// conflicts with other objects are listed in `foreign_objects`.
+/// The observed cluster state of a room: its Kubernetes objects and the status of its chat nodes.
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
     pub namespace: String,
+    /// The Kubernetes objects that belong to the room.
     pub objects: Objects,
     pub backups: ObservedBackups,
-    /// The room's objects that an admission policy mutates on every write.
+    /// The room's objects that a mutating admission policy changes on every write.
     pub mutations: Mutations,
-    /// The identity inherited from an earlier room whose data this room has adopted. `None` if the room is
-    /// identified by its own UID.
+    /// UID of the earlier room whose data this room has adopted. `None` if the room uses its own UID.
     pub identity: Option<String>,
     /// Pods of the chat nodes. For a Deployment, pods that have terminated are excluded.
     pub pods: Vec<Arc<Pod>>,
-    /// Pods of the store that the operator runs.
+    /// Pods of the managed store, the database that the operator runs for a stateless room.
     pub store_pods: Vec<Arc<Pod>>,
     /// PersistentVolumeClaims of the chat nodes.
     pub claims: Vec<Arc<PersistentVolumeClaim>>,
-    /// PersistentVolumeClaim of the store that the operator runs.
+    /// PersistentVolumeClaim of the room's operator-managed database, if any.
     pub store_claim: Option<Arc<PersistentVolumeClaim>>,
     /// The Kubernetes nodes that hold the volumes of unschedulable pods, keyed by PVC name.
     pub volume_hosts: BTreeMap<String, VolumeHost>,
     /// The error that prevents each StatefulSet from creating pods, keyed by StatefulSet name.
     pub pod_creation_errors: BTreeMap<String, String>,
-    /// The reason why the rollout after an operator upgrade is on hold, or `None` if it may proceed.
+    /// Why this room must wait before its pods are updated after an operator upgrade. `None` if the rollout
+    /// may proceed.
     pub rollout_hold_reason: Option<String>,
     pub endpoints: Vec<Arc<EndpointSlice>>,
     /// Last known state of each chat node, keyed by pod UID.
@@ -87,31 +87,32 @@ pub struct Observed {
     pub autoscalers: Vec<(String, String)>,
     /// The last decision of the built-in autoscaler, if this operator made one.
     pub scaling_decision: Option<ScalingDecision>,
-    /// Kind and name of each object that has a name the room needs, but does not belong to the room.
+    /// Objects that block the room because they have a name that it needs but do not belong to it. Each entry
+    /// has the form `Kind namespace/name`.
     pub foreign_objects: Vec<String>,
-    /// Kind and name of each object left by a deleted room of the same name, which the garbage collector is
-    /// about to delete.
+    /// Objects of a deleted room with the same name that are awaiting garbage collection. Each entry has the
+    /// form `Kind namespace/name`.
     pub terminating: Vec<String>,
 }
 
 impl Observed {
-    /// Returns the PVCs of the chat nodes and of the managed store.
+    /// Returns the PVCs of the chat nodes and of the operator-managed database.
     pub fn all_claims(&self) -> impl Iterator<Item = &Arc<PersistentVolumeClaim>> {
         self.claims.iter().chain(&self.store_claim)
     }
 
     /// Returns whether `pod` is a ready endpoint of `service`.
     pub fn routes_to(&self, service: &str, pod: &Pod) -> bool {
-        let of_service = |slice: &&Arc<EndpointSlice>| {
+        let belongs_to_service = |slice: &&Arc<EndpointSlice>| {
             slice.labels().get(names::SERVICE_NAME_LABEL).map(String::as_str) == Some(service)
         };
-        self.endpoints.iter().filter(of_service).flat_map(|slice| slice.endpoints.iter().flatten()).any(
-            |endpoint| {
-                endpoint.target_ref.as_ref().and_then(|target| target.uid.as_ref())
-                    == pod.metadata.uid.as_ref()
-                    && endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) != Some(false)
-            },
-        )
+        let slices = self.endpoints.iter().filter(belongs_to_service);
+        slices.flat_map(|slice| slice.endpoints.iter().flatten()).any(|endpoint| {
+            let target_uid = endpoint.target_ref.as_ref().and_then(|target| target.uid.as_ref());
+            let is_ready =
+                endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) != Some(false);
+            target_uid == pod.metadata.uid.as_ref() && is_ready
+        })
     }
 }
 
@@ -176,7 +177,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         pods.retain(|pod| !pods::has_ended(pod));
     }
     let volume_hosts = kubernetes_nodes::find_volume_hosts(client, &pods, &claims).await?;
-    let refused_pods = refused_pods::stateful_set_errors(client, &namespace, &objects).await?;
+    let pod_creation_errors = refused_pods::stateful_set_errors(client, &namespace, &objects).await?;
     let endpoints = caches.endpoints.of_room(&namespace, &name);
     let autoscalers = caches.autoscalers.of_room(&namespace, &name);
     let autoscalers = autoscalers.iter().map(|found| (found.name_any(), found.target_kind.clone())).collect();
@@ -196,7 +197,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         claims,
         store_claim,
         volume_hosts,
-        pod_creation_errors: refused_pods,
+        pod_creation_errors,
         rollout_hold_reason: None,
         endpoints,
         autoscalers,
@@ -207,12 +208,13 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
     })
 }
 
-/// Returns whether a pod was created for an earlier room of the same name.
+/// Returns whether a pod belongs to a deleted room that had the same name as `room`.
 fn is_of_earlier_room(pod: &Pod, room: &ChatRoom, identity: Option<&String>) -> bool {
-    let made_for = pod.annotations().get(names::ROOM_UID_ANNOTATION);
-    made_for.is_some() && made_for != identity.or(room.metadata.uid.as_ref())
+    let room_uid = pod.annotations().get(names::ROOM_UID_ANNOTATION);
+    room_uid.is_some() && room_uid != identity.or(room.metadata.uid.as_ref())
 }
 
+/// Looks up a room's objects by name, and records name conflicts with other objects.
 struct Lookup<'a> {
     client: &'a Client,
     room: &'a ChatRoom,
@@ -221,7 +223,7 @@ struct Lookup<'a> {
 }
 
 impl Lookup<'_> {
-    /// Looks up the managed store's objects and returns `found` with them added.
+    /// Looks up the objects of the room's operator-managed database, and adds them to `found`.
     async fn add_store_objects(
         &mut self,
         caches: &Caches,
@@ -236,9 +238,10 @@ impl Lookup<'_> {
         })
     }
 
-    /// Checks for an orphaned workload of a kind that this room's mode does not use. Always returns `None`.
+    /// Records a conflict if an orphaned workload called `name` exists. Always returns `None`.
     ///
-    /// An orphan is recorded as a foreign object, because its pods would receive this room's clients.
+    /// Used for the workload kind that the room's mode does not need. The pods of such an orphan would
+    /// receive the room's clients.
     fn expect_absent<K>(&mut self, cache: &reflector::Store<Packed<K>>, name: &str) -> Option<Arc<K>>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + 'static,
@@ -252,9 +255,10 @@ impl Lookup<'_> {
         None
     }
 
-    /// Looks up an object that the room may not need. If `is_wanted`, behaves like [`Self::get_owned`], but
-    /// treats a 403 response as absence. Otherwise returns the object only if it is cached and owned by the
-    /// room.
+    /// Looks up an object of an optional feature, such as backups.
+    ///
+    /// If `is_wanted` is true, this behaves like [`Self::get_owned`], except that a 403 response returns
+    /// `None`. Otherwise, it only returns a cached object that the room owns.
     async fn get_optional<K>(
         &mut self,
         cache: &reflector::Store<Packed<K>>,
@@ -267,8 +271,8 @@ impl Lookup<'_> {
     {
         if is_wanted {
             return match self.get_owned(cache, name).await {
-                // If the RBAC rules are older than the operator, the write is rejected too, which is
-                // reported.
+                // The RBAC rules may be older than the operator. The write is then rejected too, and that
+                // error is reported.
                 Err(Error::Transient { source: kube::Error::Api(status), .. }) if status.code == 403 => {
                     Ok(None)
                 }
@@ -286,8 +290,9 @@ impl Lookup<'_> {
             .map(Arc::new))
     }
 
-    /// Returns the object called `name` if the room owns it or can adopt it. Any other object of that name is
-    /// recorded as foreign or terminating.
+    /// Returns the object called `name` if the room owns it or can adopt it.
+    ///
+    /// If the name is taken by another object, records the conflict and returns `None`.
     async fn get_owned<K>(
         &mut self,
         cache: &reflector::Store<Packed<K>>,
@@ -313,14 +318,14 @@ impl Lookup<'_> {
         if adoption::is_orphan(object.as_ref(), &self.room.name_any()) {
             return Ok(Some(object));
         }
-        let text = format!("{} {namespace}/{name}", K::kind(&()));
-        let of_a_room = |owner: &OwnerReference| {
+        let description = format!("{} {namespace}/{name}", K::kind(&()));
+        let is_room_with_same_name = |owner: &OwnerReference| {
             owner.kind == ChatRoom::kind(&()) && Some(&owner.name) == self.room.metadata.name.as_ref()
         };
-        if owners.iter().any(of_a_room) {
-            self.terminating.push(text);
+        if owners.iter().any(is_room_with_same_name) {
+            self.terminating.push(description);
         } else {
-            self.foreign_objects.push(text);
+            self.foreign_objects.push(description);
         }
         Ok(None)
     }

@@ -1,15 +1,14 @@
-//! Objects that the API server stored differently from how the operator applied them, because an
-//! admission policy changes them.
+//! Tracks objects that a mutating admission policy changes when the operator applies them.
 //!
-//! The operator remembers what became of them, so that it does not write them again and again.
-//! After a restart it applies each of them once more, which changes nothing.
+//! The operator remembers the hash of each stored object, so that it does not reapply the object on every
+//! reconcile. After a restart it applies each object once more, which changes nothing.
 
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-/// Maps the kind and name of each object that an admission policy mutated to the hash of its stored form.
+/// Hashes of the objects that admission policies have mutated, keyed by kind and name.
 pub type Mutations = BTreeMap<String, String>;
 
 /// The objects that admission policies have mutated, for all rooms.
@@ -22,22 +21,28 @@ impl MutatedObjects {
         self.rooms().get(room).cloned().unwrap_or_default()
     }
 
-    /// Records how admission policies mutated an object. `stored` is the hash of the mutated object, or
-    /// `None` if the object was stored as applied.
+    /// Records whether an admission policy mutated an object.
     ///
-    /// When a room is first recorded, the entries of rooms for which `exists` returns `false` are removed.
-    pub fn record(&self, room: &str, object: &str, stored: Option<String>, exists: impl Fn(&str) -> bool) {
+    /// `stored_hash` is the hash of the mutated object, or `None` if the object was stored unchanged. Adding
+    /// a new room also removes the entries of rooms for which `room_exists` returns `false`.
+    pub fn record(
+        &self,
+        room: &str,
+        object: &str,
+        stored_hash: Option<String>,
+        room_exists: impl Fn(&str) -> bool,
+    ) {
         let mut rooms = self.rooms();
-        let Some(stored) = stored else {
+        let Some(stored_hash) = stored_hash else {
             if let Some(mutations) = rooms.get_mut(room) {
                 mutations.remove(object);
             }
             return;
         };
         if !rooms.contains_key(room) {
-            rooms.retain(|room, _| exists(room));
+            rooms.retain(|room, _| room_exists(room));
         }
-        rooms.entry(room.to_owned()).or_default().insert(object.to_owned(), stored);
+        rooms.entry(room.to_owned()).or_default().insert(object.to_owned(), stored_hash);
     }
 
     fn rooms(&self) -> MutexGuard<'_, BTreeMap<String, Mutations>> {

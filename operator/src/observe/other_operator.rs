@@ -16,8 +16,8 @@ use crate::names;
 /// can outlive its operator.
 const ABANDONED_AFTER: SignedDuration = SignedDuration::from_mins(10);
 
-/// Minimum time for which a Lease must be observed before it counts as abandoned. After a cluster outage,
-/// every Lease looks stale.
+/// Minimum time that this operator watches a Lease before it treats the Lease as abandoned. This is needed
+/// because every Lease looks stale after a cluster outage.
 const MIN_OBSERVATION_TIME: SignedDuration = SignedDuration::from_mins(1);
 
 /// A namespace-scoped operator that manages the rooms of a namespace instead of this operator.
@@ -29,16 +29,18 @@ pub struct OtherOperator {
     pub abandoned_in: Duration,
 }
 
+/// Returns the operator that manages `namespace` instead of this operator, if any.
 pub async fn managed_by_another(caches: &Caches, namespace: &str) -> Option<OtherOperator> {
     caches.wait_until_ready().await;
     let lease = caches.namespace_leases.get(&ObjectRef::new(names::NAMESPACE_LEASE).within(namespace))?;
     holder(&lease, Timestamp::now())
 }
 
-/// Adjusts the `renewTime` of a Lease that was just received, so that it does not count as abandoned within
+/// Raises the `renewTime` of a newly received Lease so that it is not considered abandoned for at least
 /// `MIN_OBSERVATION_TIME`.
 ///
-/// A released Lease has no `renewTime` and gets `now`, because its operator may only be restarting.
+/// A released Lease has no `renewTime`. It is set to `now`, because the Lease's operator may only be
+/// restarting.
 pub(super) fn clamp_renew_time(lease: &mut Lease, now: Timestamp) {
     let renewed = lease.spec.get_or_insert_default().renew_time.get_or_insert(MicroTime(now));
     renewed.0 = renewed.0.max(now - ABANDONED_AFTER + MIN_OBSERVATION_TIME);
@@ -46,16 +48,16 @@ pub(super) fn clamp_renew_time(lease: &mut Lease, now: Timestamp) {
 
 fn holder(lease: &Lease, now: Timestamp) -> Option<OtherOperator> {
     let spec = lease.spec.as_ref()?;
-    let left = ABANDONED_AFTER - now.duration_since(spec.renew_time.as_ref()?.0);
-    let why = format!(
-        "namespace {} has an operator of its own: its Lease {} is held by {}. This operator takes over when the Lease \
-         is deleted, or has not been renewed for {} minutes",
+    let remaining = ABANDONED_AFTER - now.duration_since(spec.renew_time.as_ref()?.0);
+    let message = format!(
+        "namespace {} has an operator of its own (Lease {}, holder: {}), so this operator does not manage its rooms. \
+         This operator takes over when the Lease is deleted or has not been renewed for {} minutes",
         lease.namespace().unwrap_or_default(),
         names::NAMESPACE_LEASE,
-        spec.holder_identity.as_deref().unwrap_or("nobody at the moment"),
+        spec.holder_identity.as_deref().unwrap_or("currently none"),
         ABANDONED_AFTER.as_mins(),
     );
-    left.is_positive().then(|| OtherOperator { message: why, abandoned_in: left.unsigned_abs() })
+    remaining.is_positive().then(|| OtherOperator { message, abandoned_in: remaining.unsigned_abs() })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Objects as the caches keep them: JSON, which takes a third of the memory of the Rust types.
+//! Compact representation of cached objects. JSON takes a third of the memory of the Rust types.
 
 use std::{borrow::Cow, marker::PhantomData};
 
@@ -9,8 +9,9 @@ use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned, de::Erro
 use super::caches::strip_unused_fields;
 use crate::names;
 
-/// A cached object of type `K`, stored as JSON to save memory. Only its identifying metadata and room label
-/// are accessible without unpacking it.
+/// A cached Kubernetes object, stored as JSON to save memory.
+///
+/// Only the name, namespace, UID, resource version and room label are available without calling `unpack`.
 #[derive(Clone, Debug)]
 pub struct Packed<K> {
     metadata: ObjectMeta,
@@ -81,7 +82,7 @@ mod tests {
     use super::{super::room_of, *};
 
     #[test]
-    fn object_is_whole_after_unpacking_but_for_what_nobody_reads() {
+    fn unpacking_restores_everything_except_unused_fields() {
         let stored = json!({
             "metadata": {
                 "name": "lounge-config", "namespace": "team", "uid": "u", "resourceVersion": "7",

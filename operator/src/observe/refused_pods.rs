@@ -8,22 +8,21 @@ use kube::{Api, Client, Resource, ResourceExt, api::ListParams};
 
 use crate::{build::Objects, error::Error};
 
-/// Returns the pod creation error of each of the room's StatefulSets that is missing pods, keyed by
-/// StatefulSet name.
+/// Returns the errors that prevent the room's StatefulSets from creating pods, keyed by StatefulSet name.
 pub(super) async fn stateful_set_errors(
     client: &Client,
     namespace: &str,
     objects: &Objects,
 ) -> Result<BTreeMap<String, String>, Error> {
-    let mut refused_pods = BTreeMap::new();
+    let mut errors = BTreeMap::new();
     for set in [&objects.stateful_set, &objects.store_stateful_set].into_iter().flatten() {
         if is_missing_pods(set)
             && let Some(message) = last_failure_message(client, namespace, set.as_ref()).await?
         {
-            refused_pods.insert(set.name_any(), message);
+            errors.insert(set.name_any(), message);
         }
     }
-    Ok(refused_pods)
+    Ok(errors)
 }
 
 /// Returns the message of a workload's latest `FailedCreate` event, which explains why a pod could not be

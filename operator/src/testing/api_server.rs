@@ -1,5 +1,5 @@
-//! An API server in memory, for tests of whole reconciles. It stores the objects of one namespace, and fails requests on
-//! demand. No controller of Kubernetes runs.
+//! An in-memory API server for tests of complete reconciles. It stores the objects of one namespace and can
+//! inject failures. It runs no Kubernetes controllers.
 
 use std::{
     collections::BTreeMap,
@@ -37,8 +37,8 @@ const ROOM: &str = "chatrooms/lounge";
 #[derive(Clone, Default)]
 pub(crate) struct ApiServer {
     store: Arc<Mutex<Store>>,
-    /// Notified when the operator starts to watch Jobs, which means that it has listed them. Tests wait for
-    /// this because reconciles do not wait for the Job cache.
+    /// Notified when the operator starts watching Jobs, and so has finished listing them. Tests need this
+    /// because reconciles do not wait for the Job cache.
     jobs_watched: Arc<Notify>,
 }
 
@@ -46,8 +46,7 @@ pub(crate) struct ApiServer {
 pub(crate) struct Store {
     /// The stored objects, keyed by resource and name, such as `services/lounge`.
     pub objects: BTreeMap<String, Value>,
-    /// Injected failures: the HTTP status code to return, keyed by method and object, such as
-    /// `PATCH services/lounge`.
+    /// HTTP error codes to inject, keyed by method and object, such as `PATCH services/lounge`.
     pub failures: BTreeMap<String, u16>,
     version: u64,
 }
@@ -145,7 +144,7 @@ async fn handle_request(
     }
     let body = serde_json::from_slice(&body).unwrap_or_default();
     match server.store().respond(&method, path, query.get("labelSelector"), body) {
-        Ok(answer) => (StatusCode::OK, Json(answer)),
+        Ok(response) => (StatusCode::OK, Json(response)),
         Err(code) => {
             let reason = if code == 404 { "NotFound" } else { "Forbidden" };
             let message = format!("error {code} for {path}");
@@ -176,7 +175,7 @@ impl Store {
                 room["status"] = body["status"].clone();
                 Ok(room.clone())
             }
-            // Events, the password of a store, and the default replicas.
+            // Echo all other writes: events, the store's password Secret, and the default replica count.
             _ => Ok(body),
         }
     }

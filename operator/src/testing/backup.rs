@@ -1,4 +1,4 @@
-//! Model of the objects that take and restore backups. The tests say how each Job ends.
+//! Model of the backup and restore objects. Each test decides how a Job finishes.
 
 use std::sync::Arc;
 
@@ -36,7 +36,8 @@ impl Model {
         assert!(restore_job.is_none() || found.restore_job.is_none(), "the API server rejects a changed Job");
         if delete_restore_job.is_some() {
             outcome.written.push("deleted Job".into());
-            (found.restore_job, self.observed.backups.restore) = (None, None);
+            found.restore_job = None;
+            self.observed.backups.restore = None;
         }
         let created = found.cron_job.as_ref().and_then(|cron_job| cron_job.creation_timestamp());
         store(cron_job, &mut found.cron_job, versions, outcome);
@@ -69,15 +70,15 @@ impl Model {
         }
     }
 
-    /// Simulates the CronJob starting a backup Job. `ends` is the type and reason of the Job's final
-    /// condition, or `None` if the Job is still running.
-    pub(crate) fn run_backup(&mut self, name: &str, pod: Option<Pod>, ends: Option<(&str, &str)>) {
+    /// Simulates the CronJob starting a backup Job. `final_condition` is the type and reason of the Job's
+    /// terminal condition, or `None` if the Job is still running.
+    pub(crate) fn run_backup(&mut self, name: &str, pod: Option<Pod>, final_condition: Option<(&str, &str)>) {
         let mut job = Job::default();
         if let Some(cron_job) = &self.observed.backups.objects.cron_job {
             job.metadata = cron_job.spec.job_template.metadata.clone().unwrap_or_default();
         }
         job.metadata.name = Some(name.into());
-        if let Some((type_, reason)) = ends {
+        if let Some((type_, reason)) = final_condition {
             end(&mut job, type_, reason);
         }
         self.observed.backups.runs.push(JobRun {

@@ -1,5 +1,5 @@
-//! Model of the nodes of a stateful room: their disks, the members, and the voters and leader of
-//! each shard. One step has the effect of several seconds on real nodes.
+//! Model of the Raft cluster of a stateful room: the chat nodes' disks, the membership, and each shard's
+//! voters and leader. One step corresponds to several seconds on real nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,16 +14,30 @@ pub(crate) struct Disk {
     pub member: String,
     /// ID of the Raft cluster that the disk belongs to. Empty until the node has joined.
     pub cluster: String,
-    /// The part of the room's split history that this node stores, as set by the test.
+    /// The message history that this node stores when history is split across nodes. Set by the test.
     pub history: Option<Box<StoredHistory>>,
-    /// The node's last known view of the Raft cluster, which it reports after a restart until it has caught
+    /// The node's last known view of the Raft cluster. A restarted node reports this view until it has caught
     /// up.
     last_known: Cluster,
 }
 
-/// Maps the name of each running chat node to the names of its PVC and its Kubernetes node.
-pub(crate) type Running = BTreeMap<String, (String, String)>;
+/// The PVC and the Kubernetes node of a running chat node.
+pub(crate) struct RunningNode {
+    pub claim: String,
+    pub host: String,
+}
 
+/// The running chat nodes, keyed by pod name.
+pub(crate) type Running = BTreeMap<String, RunningNode>;
+
+/// The number of node failures to tolerate, as of a configuration revision. Ordered by revision first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Tolerance {
+    revision: u64,
+    node_failures: u16,
+}
+
+/// A simulated Raft cluster of chat nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Nodes {
     /// The nodes' disks, keyed by PVC name.
@@ -33,8 +47,8 @@ pub(crate) struct Nodes {
     pub groups: Vec<Group>,
     /// PVC names of the nodes that have caught up with the log.
     caught_up: BTreeSet<String>,
-    /// The latest configuration revision, and the number of node failures that it says to tolerate.
-    tolerance: (u64, u16),
+    /// The failure tolerance from the latest configuration revision.
+    tolerance: Tolerance,
     shards: u16,
     last_id: u32,
 }
@@ -46,12 +60,12 @@ impl Nodes {
 
     /// Returns the desired number of voters per shard.
     fn voters(&self) -> usize {
-        2 * usize::from(self.tolerance.1) + 1
+        2 * usize::from(self.tolerance.node_failures) + 1
     }
 
     /// Records the failure tolerance from a starting node's configuration. The highest revision wins.
     pub(crate) fn record_config(&mut self, revision: u64, tolerate: u16) {
-        self.tolerance = self.tolerance.max((revision, tolerate));
+        self.tolerance = self.tolerance.max(Tolerance { revision, node_failures: tolerate });
     }
 
     /// Simulates a restart of the chat node that uses the PVC `claim`. The node gets a new member ID if its
@@ -102,7 +116,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Makes the member that uses the PVC `claim` the only member and voter.
+    /// Resets the cluster so that the node on the PVC `claim` is its only member and voter.
     fn start_alone(&mut self, claim: &str, name: &str, host: &str) {
         let member = &self.disks[claim].member;
         self.members = vec![new_member(member, name, host)];
@@ -119,7 +133,7 @@ impl Nodes {
         self.caught_up.insert(claim.into());
     }
 
-    /// Simulates an unsafe recovery: the member that uses the PVC `claim` becomes the only member of a new
+    /// Simulates recovery from a loss of quorum: the node on the PVC `claim` becomes the only member of a new
     /// cluster.
     pub(crate) fn unsafe_recovery(
         &mut self,
@@ -141,9 +155,9 @@ impl Nodes {
         Ok(())
     }
 
-    /// Removes a member. Panics if a shard would be left without a majority.
+    /// Marks the member `id` as leaving. Panics if a shard would lose its quorum without the member.
     pub(crate) fn remove(&mut self, id: &str, running: &Running) {
-        // The only voter of a shard gives its vote to another member that has every entry.
+        // A shard's only voter can leave if another member is caught up and can replace it.
         let has_successor = || {
             let mut others = self.members.iter().filter(|member| member.id != id && !member.leaving);
             others.any(|member| self.is_current(&member.id, running))
@@ -166,14 +180,15 @@ impl Nodes {
     /// Returns whether the process of the member `id` is running.
     pub(crate) fn is_alive(&self, id: &str, running: &Running) -> bool {
         let claim = self.claim_of(id);
-        claim.is_some_and(|claim| running.values().any(|(running, _)| running == claim))
+        claim.is_some_and(|claim| running.values().any(|node| node.claim == claim))
     }
 
     fn is_current(&self, id: &str, running: &Running) -> bool {
         self.is_alive(id, running) && self.claim_of(id).is_some_and(|claim| self.caught_up.contains(claim))
     }
 
-    /// Runs one step of the nodes: election, catching up, and changes of voters and members.
+    /// Advances the simulation by one step: elects leaders, catches up followers, and applies membership
+    /// changes.
     pub(crate) fn step(&mut self, running: &Running) {
         self.elect(running);
         let led = |group: &Group| !group.leader.is_empty();
@@ -190,13 +205,13 @@ impl Nodes {
     fn elect(&mut self, running: &Running) {
         let mut groups = std::mem::take(&mut self.groups);
         for group in &mut groups {
-            let good: Vec<_> = group.voters.iter().filter(|id| self.is_alive(id, running)).collect();
-            if 2 * good.len() <= group.voters.len() {
+            let live_voters: Vec<_> = group.voters.iter().filter(|id| self.is_alive(id, running)).collect();
+            if 2 * live_voters.len() <= group.voters.len() {
                 group.leader.clear();
-            } else if !good.contains(&&group.leader) {
+            } else if !live_voters.contains(&&group.leader) {
                 let stays =
                     |id: &&&String| self.members.iter().any(|member| member.id == ***id && !member.leaving);
-                group.leader = (*good.iter().find(stays).unwrap_or(&good[0])).clone();
+                group.leader = (*live_voters.iter().find(stays).unwrap_or(&live_voters[0])).clone();
                 group.term += 1;
             }
         }
@@ -205,35 +220,36 @@ impl Nodes {
 
     fn catch_up(&mut self, running: &Running) {
         let of_members = self.members.iter().filter_map(|member| self.claim_of(&member.id));
-        let alive = of_members.filter(|claim| running.values().any(|(running, _)| running == claim));
+        let alive = of_members.filter(|claim| running.values().any(|node| node.claim == *claim));
         let claims: Vec<_> = alive.map(str::to_owned).collect();
         self.caught_up.extend(claims);
     }
 
-    /// Adjusts the voters of each shard that has a leader: adds, replaces or removes one voter, or removes
-    /// all surplus voters.
+    /// Moves each shard that has a leader one step towards its desired set of voters.
+    ///
+    /// A step adds, replaces or removes one voter, or removes all surplus voters.
     fn replace_voters(&mut self, running: &Running) {
         let mut groups = std::mem::take(&mut self.groups);
         let stays = |id: &String| self.members.iter().any(|member| member.id == *id && !member.leaving);
         for group in groups.iter_mut().filter(|group| !group.leader.is_empty()) {
-            let newcomer = self
+            let candidate = self
                 .members
                 .iter()
                 .map(|member| &member.id)
                 .find(|id| stays(id) && !group.voters.contains(id) && self.is_current(id, running));
             let leaving = group.voters.iter().position(|id| !stays(id));
-            match (leaving, newcomer) {
-                (Some(at), Some(newcomer)) => group.voters[at].clone_from(newcomer),
+            match (leaving, candidate) {
+                (Some(at), Some(candidate)) => group.voters[at].clone_from(candidate),
                 (Some(at), None) => {
                     let alive = |id: &&String| self.is_alive(id, running) && **id != group.voters[at];
                     if 2 * group.voters.iter().filter(alive).count() > group.voters.len() - 1 {
                         group.voters.remove(at);
                     }
                 }
-                (None, Some(newcomer)) if group.voters.len() < self.voters() => {
-                    group.voters.push(newcomer.clone());
+                (None, Some(candidate)) if group.voters.len() < self.voters() => {
+                    group.voters.push(candidate.clone());
                 }
-                // Voters that do not answer go first, and the leader last.
+                // Remove unavailable voters first, and the leader last.
                 (None, _) => {
                     let rank = |id: &String| (!self.is_current(id, running), *id != group.leader);
                     group.voters.sort_by_key(rank);
@@ -258,7 +274,7 @@ impl Nodes {
 
     fn admit_nodes(&mut self, running: &Running) {
         let id = self.cluster_id();
-        for (name, (claim, host)) in running {
+        for (name, RunningNode { claim, host }) in running {
             let disk = &self.disks[claim];
             let taken = self.members.iter().any(|member| member.name == *name);
             if disk.cluster.is_empty() && !taken {
@@ -293,7 +309,7 @@ impl Nodes {
     }
 
     fn remember(&mut self, running: &Running) {
-        for (claim, _) in running.values() {
+        for RunningNode { claim, .. } in running.values() {
             if self.is_from_other_cluster(&self.disks[claim]) {
                 continue;
             }
@@ -348,7 +364,7 @@ impl Nodes {
             groups,
             loss,
             history: disk.history.clone(),
-            tolerate: Some(self.tolerance.1),
+            tolerate: Some(self.tolerance.node_failures),
         }
     }
 
@@ -357,14 +373,14 @@ impl Nodes {
         self.groups.iter().all(|group| group.voters.len() == self.voters()) && self.is_up_to_date(running)
     }
 
-    /// Returns whether every shard has a leader, and all of its existing voters are caught up.
+    /// Returns whether every shard has a leader and all of its current voters are caught up.
     pub(crate) fn is_up_to_date(&self, running: &Running) -> bool {
         self.groups.iter().all(|group| {
             !group.leader.is_empty() && group.voters.iter().all(|id| self.is_current(id, running))
         })
     }
 
-    /// Whether every shard has a leader.
+    /// Returns whether every shard has a leader.
     pub(crate) fn all_shards_have_leaders(&self) -> bool {
         !self.groups.is_empty() && self.groups.iter().all(|group| !group.leader.is_empty())
     }

@@ -21,12 +21,12 @@ pub(super) fn kubernetes_node_of(claim: &PersistentVolumeClaim) -> Option<&str> 
 const HOST_COUNT: i32 = 4;
 
 impl Model {
-    /// Chooses the Kubernetes node for a pod's new volume. Picks the node with the fewest pods, not counting
-    /// temporary replacement pods.
+    /// Chooses the Kubernetes node for a pod's new volume: the node with the fewest pods. Temporary
+    /// replacement pods are not counted.
     pub(super) fn choose_host(&self, pod: &str) -> String {
         let ordinal = names::ordinal("lounge", pod).unwrap_or_default();
         let host = |number: i32| format!("host-{}", number % HOST_COUNT);
-        let there = (ordinal..ordinal + HOST_COUNT).map(host).filter(|host| !self.is_gone(host));
+        let candidates = (ordinal..ordinal + HOST_COUNT).map(host).filter(|host| !self.is_gone(host));
         let permanent =
             self.observed.pods.iter().filter(|pod| !pod.labels().contains_key(names::ADDITIONAL_LABEL));
         let permanent: BTreeSet<_> = permanent.map(|pod| names::claim(&pod.name_any())).collect();
@@ -35,10 +35,10 @@ impl Model {
                 self.observed.claims.iter().filter(|claim| kubernetes_node_of(claim) == Some(host.as_str()));
             claims.filter(|claim| permanent.contains(&claim.name_any())).count()
         };
-        there.min_by_key(pods).unwrap_or_else(|| host(ordinal))
+        candidates.min_by_key(pods).unwrap_or_else(|| host(ordinal))
     }
 
-    /// Returns the Kubernetes node of a pod. It never changes, because the pod's volume is there.
+    /// Returns the name of the Kubernetes node that a pod runs on, which is the node that holds its volume.
     pub(super) fn host(&self, pod: &str) -> String {
         let claim = names::claim(pod);
         let claim = self.observed.claims.iter().find(|found| found.name_any() == claim);
@@ -49,8 +49,8 @@ impl Model {
         self.hosts_down.contains(&self.host(&pod.name_any()))
     }
 
-    /// Returns whether the Node object of `host` is deleted. A Kubernetes node that comes back up recreates
-    /// the object.
+    /// Returns whether the Node object of `host` has been deleted. The object is recreated when the host
+    /// comes back up.
     pub(super) fn is_gone(&self, host: &str) -> bool {
         self.hosts_down.contains(host) && self.hosts_deleted.contains(host)
     }
@@ -71,8 +71,9 @@ impl Model {
 
     /// Returns whether every shard would keep its quorum if the Kubernetes node `host` failed.
     pub(crate) fn can_spare_host(&self, host: &str) -> bool {
-        let there = self.observed.pods.iter().map(|pod| pod.name_any()).filter(|pod| self.host(pod) == host);
-        let claims: Vec<_> = there.map(|pod| names::claim(&pod)).collect();
+        let pods_on_host =
+            self.observed.pods.iter().map(|pod| pod.name_any()).filter(|pod| self.host(pod) == host);
+        let claims: Vec<_> = pods_on_host.map(|pod| names::claim(&pod)).collect();
         let claims: Vec<_> = claims.iter().map(String::as_str).collect();
         self.cluster.can_lose(&claims, &self.running())
     }

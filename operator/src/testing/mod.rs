@@ -1,4 +1,4 @@
-//! Shared parts of the tests: rooms, a node, and a model of Kubernetes.
+//! Shared test support: ChatRoom and chat node fixtures, and a model of Kubernetes.
 
 mod api_server;
 pub(crate) mod backup;
@@ -24,7 +24,7 @@ pub(crate) use stateless::connections_descending;
 
 pub(crate) const NOW: Timestamp = Timestamp::constant(1_800_000_000, 0);
 
-/// Returns a room with this spec, as the API server would store it.
+/// Returns a ChatRoom named `lounge` with the given spec, as the API server would store it.
 pub(crate) fn room(spec: serde_json::Value) -> ChatRoom {
     let spec: ChatRoomSpec = serde_json::from_value(spec).expect("the test's spec is valid");
     let mut room = ChatRoom::new("lounge", spec);

@@ -1,4 +1,4 @@
-//! Model of the API server, and of a reconcile against it.
+//! Model of the API server's state, against which tests run reconciles.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,7 +7,11 @@ use std::{
 
 use contract::feature_level;
 use k8s_openapi::{
-    api::{apps::v1::StatefulSet, core::v1::Secret, discovery::v1::EndpointSlice},
+    api::{
+        apps::v1::StatefulSet,
+        core::v1::{PersistentVolumeClaim, Secret},
+        discovery::v1::EndpointSlice,
+    },
     apimachinery::pkg::apis::meta::v1::Time,
     jiff::{SignedDuration, Timestamp},
 };
@@ -26,7 +30,7 @@ use crate::{
     build::Objects,
     data_record, names,
     observe::{Observed, adoption},
-    plan::{CertificateWrite, Plan, StatefulView, Step, difference, object_key, plan},
+    plan::{CertificateWrite, Plan, StatefulView, Step, Target, difference, object_key, plan},
     report::{
         status::{ReconcileResult, status},
         status_to_write,
@@ -34,9 +38,10 @@ use crate::{
     validate::{Defaults, Stateful, validate},
 };
 
-/// Images with this text in their name cannot be pulled.
+/// Marker in an image name that makes the simulated image pull fail.
 pub(crate) const BAD_IMAGE: &str = "bad";
 
+/// A simulated Kubernetes cluster that contains one ChatRoom.
 pub(crate) struct Model {
     pub room: ChatRoom,
     pub observed: Observed,
@@ -47,22 +52,23 @@ pub(crate) struct Model {
     /// Maximum size to which a volume can be expanded.
     pub max_volume_size: &'static str,
     /// The configuration revision that each chat node has loaded, keyed by pod UID. `None` simulates nodes
-    /// that read their configuration only at startup.
+    /// that cannot reload their configuration.
     pub config_revisions: Option<std::collections::BTreeMap<String, u64>>,
-    /// Whether the StatefulSet controller refuses to replace an outdated pod until it is ready, as some
-    /// Kubernetes versions do.
+    /// Whether the StatefulSet controller waits for an outdated pod to become ready before replacing it, as
+    /// some Kubernetes versions do.
     pub waits_for_bad_pods: bool,
     /// Simulated admission policy that mutates a stateful room's StatefulSet.
     pub policy: Option<fn(&mut StatefulSet)>,
-    /// Whether the Secret of the managed store exists.
+    /// Whether the password Secret of the operator-managed database exists.
     pub has_store_secret: bool,
     /// The certificate Secrets, or `None` if they have not been created.
     pub certificates: Option<Vec<Secret>>,
-    /// Why the nodes cannot reach their store; `None` if they can.
+    /// The error that chat nodes get when they connect to their database. `None` if the database is
+    /// reachable.
     pub store_error: Option<String>,
-    /// The data ID of the store, and the number of events in the store.
+    /// The ID of the data in the room's database, and the number of events stored in it.
     pub store_data: (Option<&'static str>, u64),
-    /// Feature level that the nodes of a stateful room report.
+    /// The feature level (log format version) that the chat nodes report.
     pub feature_level: u16,
     /// The simulated Raft cluster of a stateful room.
     pub cluster: Nodes,
@@ -74,13 +80,13 @@ pub(crate) struct Model {
     pub notified_of_hibernation: Vec<String>,
     /// Whether the operator may read Kubernetes nodes.
     pub can_read_nodes: bool,
-    /// UID of the pod that is running on each volume, keyed by PVC name.
+    /// UID of the running pod that uses each PVC, keyed by PVC name.
     pub(super) processes: BTreeMap<String, String>,
     pub(super) revisions: Revisions,
     pub(super) versions: u64,
 }
 
-/// Everything that one reconcile wrote.
+/// The writes that one reconcile made.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Writes {
     pub objects: Vec<String>,
@@ -134,8 +140,9 @@ impl Model {
         self.room.status.as_ref().expect("the room was reconciled")
     }
 
-    /// Deletes the room, orphaning its objects, and recreates it with a new UID. This simulates
-    /// `kubectl delete --cascade=orphan`, or a restore from a cluster backup.
+    /// Deletes the room without its objects, and recreates it with a new UID.
+    ///
+    /// This simulates `kubectl delete --cascade=orphan`, or a restore from a cluster backup.
     pub(crate) fn recreate_orphaning_objects(&mut self) {
         self.room.metadata.uid = Some("another-uid".into());
         self.room.metadata.creation_timestamp = Some(Time(self.now));
@@ -193,17 +200,18 @@ impl Model {
         writes
     }
 
-    /// Returns the observed state with each chat node's configuration revision filled in. A new or refreshed
-    /// node loads the current revision first.
+    /// Returns the observed state with each chat node's configuration revision filled in. Nodes without a
+    /// recorded revision load the current one.
     fn with_config_revisions(&mut self) -> Observed {
         let mut observed = self.observed.clone();
-        let Some(read) = &mut self.config_revisions else { return observed };
+        let Some(loaded) = &mut self.config_revisions else { return observed };
         let config = self.observed.objects.config_map.as_deref().and_then(crate::build::read_config);
         let current = config.and_then(|config| config.revision).unwrap_or_default();
         for (uid, view) in &mut observed.nodes {
             if let crate::nodes::NodeView::Reported(status) = view {
-                let revision = *read.entry(uid.clone()).or_insert(current);
-                (status.config_revision, status.settings_revision) = (Some(revision), revision);
+                let revision = *loaded.entry(uid.clone()).or_insert(current);
+                status.config_revision = Some(revision);
+                status.settings_revision = revision;
             }
         }
         observed
@@ -232,21 +240,75 @@ impl Model {
             delete_network_policies,
             default_replicas,
             step,
-            claim_annotations: protect_claims,
+            claim_annotations,
             copy_data_record,
-            config_refreshes: refreshes,
+            config_refreshes,
             relocations,
-            hibernation_notices: notices,
+            hibernation_notices,
         } = plan;
-        self.notified_of_hibernation.extend(notices.into_iter().map(|notice| notice.pod));
-        for protected in protect_claims {
-            let mut claims = self.observed.claims.iter_mut().chain(&mut self.observed.store_claim);
-            let claim = claims.find(|claim| claim.uid().as_ref() == Some(&protected.claim.uid));
-            Arc::make_mut(claim.expect("the claim was seen")).annotations_mut().extend(protected.missing);
+        self.notified_of_hibernation.extend(hibernation_notices.into_iter().map(|notice| notice.pod));
+        for annotations in claim_annotations {
+            self.claim_mut(&annotations.claim.uid).annotations_mut().extend(annotations.missing);
         }
-        for refresh in refreshes {
-            self.config_revisions.iter_mut().for_each(|read| _ = read.remove(&refresh.pod.uid));
+        if let Some(loaded) = &mut self.config_revisions {
+            for refresh in config_refreshes {
+                loaded.remove(&refresh.pod.uid);
+            }
         }
+        assert_eq!(relocations, [], "all nodes of the model have equally many clients");
+        let workload_written = objects.stateful_set.is_some() || objects.deployment.is_some();
+        let mut outcome =
+            Outcome { workload_written, config_written: objects.config_map.is_some(), ..Outcome::default() };
+        self.apply_certificates(certificates, &mut outcome);
+        if create_missing_secret && !std::mem::replace(&mut self.has_store_secret, true) {
+            outcome.written.push("Secret".into());
+        }
+        if adopt_secret {
+            assert!(self.has_store_secret, "the Secret exists as long as the store");
+            outcome.written.push("Secret".into());
+        }
+        self.delete_network_policies(&delete_network_policies);
+        self.apply_objects(objects, copy_data_record.map(|(_, record)| record), &mut outcome);
+        self.apply_backup(backup, &mut outcome);
+        if let Some(replicas) = default_replicas {
+            self.room.spec.replicas = Some(replicas);
+            outcome.written.push("replicas".into());
+        }
+        if let Some(step) = step {
+            self.apply_step(step, &mut outcome);
+        }
+        outcome
+    }
+
+    /// Returns the PVC with the given UID. Panics if it does not exist.
+    fn claim_mut(&mut self, uid: &str) -> &mut PersistentVolumeClaim {
+        let mut claims = self.observed.claims.iter_mut().chain(&mut self.observed.store_claim);
+        let claim = claims.find(|claim| claim.uid().as_deref() == Some(uid));
+        Arc::make_mut(claim.expect("the claim was seen"))
+    }
+
+    fn apply_certificates(&mut self, certificates: Option<CertificateWrite>, outcome: &mut Outcome) {
+        match certificates {
+            Some(CertificateWrite::CreateMissing(_)) if self.certificates.is_some() => {}
+            Some(CertificateWrite::Apply(secrets) | CertificateWrite::CreateMissing(secrets)) => {
+                outcome.written.extend(secrets.iter().map(|secret| format!("Secret {}", secret.name_any())));
+                self.certificates = Some(secrets);
+            }
+            None => {}
+        }
+    }
+
+    fn delete_network_policies(&mut self, targets: &[Target]) {
+        let is_deleted = |uid: Option<String>| targets.iter().any(|target| Some(&target.uid) == uid.as_ref());
+        let found = &mut self.observed.objects;
+        for policy in [&mut found.network_policy, &mut found.store_network_policy] {
+            policy.take_if(|policy| is_deleted(policy.uid()));
+        }
+    }
+
+    /// Stores the given objects. If `new_record` is set, it replaces the data record annotation of the
+    /// ConfigMap.
+    fn apply_objects(&mut self, objects: Objects, new_record: Option<String>, outcome: &mut Outcome) {
         let Objects {
             service_account,
             config_map,
@@ -260,52 +322,32 @@ impl Model {
             store_network_policy,
             store_stateful_set,
         } = objects;
-        let workload_written = stateful_set.is_some() || deployment.is_some();
-        assert_eq!(relocations, [], "all nodes of the model have equally many clients");
-        let mut outcome =
-            Outcome { workload_written, config_written: config_map.is_some(), ..Outcome::default() };
-        match certificates {
-            Some(CertificateWrite::CreateMissing(_)) if self.certificates.is_some() => {}
-            Some(CertificateWrite::Apply(secrets) | CertificateWrite::CreateMissing(secrets)) => {
-                outcome.written.extend(secrets.iter().map(|secret| format!("Secret {}", secret.name_any())));
-                self.certificates = Some(secrets);
-            }
-            None => {}
-        }
-        if create_missing_secret && !std::mem::replace(&mut self.has_store_secret, true) {
-            outcome.written.push("Secret".into());
-        }
-        if adopt_secret {
-            assert!(self.has_store_secret, "the Secret exists as long as the store");
-            outcome.written.push("Secret".into());
-        }
         if let (Some(new), Some(old)) = (&deployment, &self.observed.objects.deployment) {
             self.assert_deletion_costs(new, old);
         }
         let found = &mut self.observed.objects;
-        for policy in [&mut found.network_policy, &mut found.store_network_policy] {
-            let is_deleted = |uid: Option<String>| {
-                delete_network_policies.iter().any(|target| Some(&target.uid) == uid.as_ref())
-            };
-            policy.take_if(|policy| is_deleted(policy.uid()));
-        }
         let versions = &mut self.versions;
-        store(service_account, &mut found.service_account, versions, &mut outcome);
-        let record = copy_data_record
-            .map(|(_, text)| text)
-            .or_else(|| data_record::current_annotation(found).cloned());
-        store(config_map, &mut found.config_map, versions, &mut outcome);
+        store(service_account, &mut found.service_account, versions, outcome);
+        let record = new_record.or_else(|| data_record::current_annotation(found).cloned());
+        store(config_map, &mut found.config_map, versions, outcome);
         if let Some((config_map, record)) = found.config_map.as_mut().zip(record) {
             Arc::make_mut(config_map).annotations_mut().insert(names::DATA_RECORD_ANNOTATION.into(), record);
         }
-        store(client_service, &mut found.client_service, versions, &mut outcome);
-        store(network_policy, &mut found.network_policy, versions, &mut outcome);
-        store(peer_service, &mut found.peer_service, versions, &mut outcome);
-        store(disruption_budget, &mut found.disruption_budget, versions, &mut outcome);
-        store(store_service, &mut found.store_service, versions, &mut outcome);
-        store(store_network_policy, &mut found.store_network_policy, versions, &mut outcome);
-        store(store_stateful_set, &mut found.store_stateful_set, versions, &mut outcome);
-        store(deployment, &mut found.deployment, versions, &mut outcome);
+        store(client_service, &mut found.client_service, versions, outcome);
+        store(network_policy, &mut found.network_policy, versions, outcome);
+        store(peer_service, &mut found.peer_service, versions, outcome);
+        store(disruption_budget, &mut found.disruption_budget, versions, outcome);
+        store(store_service, &mut found.store_service, versions, outcome);
+        store(store_network_policy, &mut found.store_network_policy, versions, outcome);
+        store(store_stateful_set, &mut found.store_stateful_set, versions, outcome);
+        store(deployment, &mut found.deployment, versions, outcome);
+        self.apply_stateful_set(stateful_set, outcome);
+    }
+
+    /// Stores the chat nodes' StatefulSet, if it has changed. Panics if the change is invalid or would remove
+    /// the pod of a Raft member.
+    fn apply_stateful_set(&mut self, stateful_set: Option<Arc<StatefulSet>>, outcome: &mut Outcome) {
+        let found = &mut self.observed.objects;
         if let (Some(new), Some(old)) = (&stateful_set, &found.stateful_set) {
             assert_eq!(
                 json!(new.spec.volume_claim_templates.as_ref().map(|claims| claims[0].spec.clone())),
@@ -313,11 +355,11 @@ impl Model {
                 "the API server rejects a changed claim template"
             );
             let kept = new.spec.replicas.unwrap_or_default();
-            let going = |member: &&contract::status::Member| {
+            let is_scaled_away = |member: &&contract::status::Member| {
                 let ordinal = names::ordinal("lounge", &member.name);
                 ordinal >= Some(kept) && ordinal < old.spec.replicas
             };
-            let member = self.cluster.members.iter().find(going);
+            let member = self.cluster.members.iter().find(is_scaled_away);
             let hibernates = kept == 0 && new.annotations().contains_key(names::AWAKE_REPLICAS_ANNOTATION);
             assert!(member.is_none() || hibernates, "the pod of a member is removed: {member:?}");
         }
@@ -325,7 +367,7 @@ impl Model {
         // new one.
         let old_status = found.stateful_set.as_ref().and_then(|set| set.status.clone());
         let applied = stateful_set.clone();
-        store(stateful_set, &mut found.stateful_set, versions, &mut outcome);
+        store(stateful_set, &mut found.stateful_set, &mut self.versions, outcome);
         if let (Some(policy), Some(applied), Some(set)) = (self.policy, applied, &mut found.stateful_set) {
             policy(Arc::make_mut(set));
             let mutation =
@@ -335,40 +377,14 @@ impl Model {
         if let Some(set) = found.stateful_set.as_mut().filter(|set| set.status.is_none()) {
             Arc::make_mut(set).status = old_status;
         }
-        self.apply_backup(backup, &mut outcome);
-        if let Some(replicas) = default_replicas {
-            self.room.spec.replicas = Some(replicas);
-            outcome.written.push("replicas".into());
-        }
-        if let Some(step) = step {
-            self.step(step, &mut outcome);
-        }
-        outcome
     }
 
-    fn step(&mut self, step: Step, outcome: &mut Outcome) {
+    fn apply_step(&mut self, step: Step, outcome: &mut Outcome) {
         match &step {
-            Step::DeleteStuckPod { target, .. } => {
-                let pod = self.observed.pods.iter().find(|pod| pod.uid().as_ref() == Some(&target.uid));
-                assert!(
-                    !crate::pods::is_ready(pod.expect("the pod was seen")),
-                    "a ready pod is never deleted"
-                );
-                self.observed.pods.retain(|pod| pod.uid().as_ref() != Some(&target.uid));
-                self.observed.nodes.remove(&target.uid);
-            }
+            Step::DeleteStuckPod { target, .. } => self.delete_stuck_pod(target),
             Step::Bootstrap { pod, uid, member } => {
-                let found = self.observed.pods.iter().find(|pod| pod.uid().as_ref() == Some(uid));
-                let name = found.expect("the pod was seen").name_any();
-                assert_eq!(&name, pod);
-                let recorded = self.room.status.as_ref().and_then(|status| status.bootstrap.as_ref());
-                assert_eq!(
-                    recorded.map(|bootstrap| &bootstrap.member),
-                    Some(member),
-                    "the member is recorded first"
-                );
-                if let Err(why) = self.cluster.bootstrap(&names::claim(&name), &name, "host-0", member) {
-                    outcome.rejected_request = Some(Rejection { object: name, message: why });
+                if let Err(message) = self.bootstrap_cluster(pod, uid, member) {
+                    outcome.rejected_request = Some(Rejection { object: pod.clone(), message });
                     return;
                 }
             }
@@ -379,7 +395,7 @@ impl Model {
             }
             Step::UnsafeRecovery { pod, request, .. } => {
                 let running = self.running();
-                let host = &running[pod].1;
+                let host = &running[pod].host;
                 if let Err(why) = self.cluster.unsafe_recovery(&names::claim(pod), pod, host, request) {
                     outcome.rejected_request = Some(Rejection { object: pod.clone(), message: why });
                     return;
@@ -393,27 +409,8 @@ impl Model {
                 );
                 self.terminate_pod(&target.name);
             }
-            Step::RestartRemoved { target } => {
-                let pod =
-                    self.observed.pods.iter().find(|pod| pod.uid().as_ref() == Some(&target.uid)).cloned();
-                let pod = pod.expect("the pod was seen");
-                let member = &self.cluster.disks[&names::claim(&pod.name_any())].member;
-                assert!(
-                    !self.cluster.members.iter().any(|found| found.id == *member),
-                    "a member is restarted as if it was removed"
-                );
-                self.remove_pod(&pod);
-            }
-            Step::DeleteClaim { target, .. } => {
-                self.assert_released(&target.name);
-                let disk = self.cluster.disks.remove(&target.name);
-                let member = disk.map(|disk| disk.member);
-                assert!(
-                    !self.cluster.members.iter().any(|found| Some(&found.id) == member.as_ref()),
-                    "a volume of a member is never deleted"
-                );
-                self.observed.claims.retain(|claim| claim.uid().as_ref() != Some(&target.uid));
-            }
+            Step::RestartRemoved { target } => self.restart_removed_member(target),
+            Step::DeleteClaim { target, .. } => self.delete_released_claim(target),
             Step::ReplaceStatefulSet { target, .. } => {
                 assert_eq!(
                     self.live().count(),
@@ -449,15 +446,56 @@ impl Model {
             }
             Step::SetClaimOwners { claims, .. } => {
                 for owned in claims {
-                    let mut found = self.observed.claims.iter_mut().chain(&mut self.observed.store_claim);
-                    let found = found.find(|claim| claim.uid().as_ref() == Some(&owned.claim.uid));
-                    let claim = Arc::make_mut(found.expect("the claim was seen"));
-                    claim.metadata.owner_references = Some(owned.owners.clone());
+                    self.claim_mut(&owned.claim.uid).metadata.owner_references = Some(owned.owners.clone());
                 }
             }
             Step::SetDeletionCosts { deletion_costs } => self.set_deletion_costs(deletion_costs),
         }
         outcome.step_taken = Some(step);
+    }
+
+    fn delete_stuck_pod(&mut self, target: &Target) {
+        let pod = self.observed.pods.iter().find(|pod| pod.uid().as_ref() == Some(&target.uid));
+        assert!(!crate::pods::is_ready(pod.expect("the pod was seen")), "a ready pod is never deleted");
+        self.observed.pods.retain(|pod| pod.uid().as_ref() != Some(&target.uid));
+        self.observed.nodes.remove(&target.uid);
+    }
+
+    /// Bootstraps the Raft cluster on `member`. Panics unless the room's status already records that member.
+    fn bootstrap_cluster(&mut self, pod: &str, uid: &str, member: &str) -> Result<(), String> {
+        let found = self.observed.pods.iter().find(|pod| pod.uid().as_deref() == Some(uid));
+        assert_eq!(found.expect("the pod was seen").name_any(), pod);
+        let recorded = self.room.status.as_ref().and_then(|status| status.bootstrap.as_ref());
+        assert_eq!(
+            recorded.map(|bootstrap| bootstrap.member.as_str()),
+            Some(member),
+            "the member is recorded first"
+        );
+        self.cluster.bootstrap(&names::claim(pod), pod, "host-0", member)
+    }
+
+    /// Deletes the pod of a former Raft member. Panics if the pod's chat node is still a member.
+    fn restart_removed_member(&mut self, target: &Target) {
+        let pod = self.observed.pods.iter().find(|pod| pod.uid().as_ref() == Some(&target.uid)).cloned();
+        let pod = pod.expect("the pod was seen");
+        let member = &self.cluster.disks[&names::claim(&pod.name_any())].member;
+        assert!(
+            !self.cluster.members.iter().any(|found| found.id == *member),
+            "a member is restarted as if it was removed"
+        );
+        self.remove_pod(&pod);
+    }
+
+    /// Deletes a PVC and its data. Panics if the PVC is still in use or belongs to a Raft member.
+    fn delete_released_claim(&mut self, target: &Target) {
+        self.assert_released(&target.name);
+        let disk = self.cluster.disks.remove(&target.name);
+        let member = disk.map(|disk| disk.member);
+        assert!(
+            !self.cluster.members.iter().any(|found| Some(&found.id) == member.as_ref()),
+            "a volume of a member is never deleted"
+        );
+        self.observed.claims.retain(|claim| claim.uid().as_ref() != Some(&target.uid));
     }
 
     /// Runs one step of the Kubernetes controllers. Returns whether anything changed.
@@ -475,7 +513,8 @@ fn disown<K: Resource + Clone>(object: &mut Option<Arc<K>>) {
     }
 }
 
-/// Simulates a server-side apply: stores `change`, if any, in `found` and records the write in `outcome`.
+/// Simulates a server-side apply. If `change` is `Some`, stores it in `found` and records the write in
+/// `outcome`.
 pub(super) fn store<K>(
     change: Option<Arc<K>>,
     found: &mut Option<Arc<K>>,

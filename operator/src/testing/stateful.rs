@@ -21,7 +21,7 @@ use serde_json::json;
 
 use super::{
     Model,
-    cluster::Running,
+    cluster::{Running, RunningNode},
     model::{BAD_IMAGE, endpoint},
     serving_node,
 };
@@ -37,7 +37,7 @@ use crate::{
 pub(super) type Revisions = BTreeMap<String, PodTemplateSpec>;
 
 impl Model {
-    /// Runs one step of Kubernetes and the nodes for a stateful room. Returns whether anything
+    /// Advances Kubernetes and the chat nodes of a stateful room by one step. Returns whether anything
     /// changed.
     pub(super) fn step_stateful(&mut self) -> bool {
         let before = self.stateful_fingerprint();
@@ -60,7 +60,7 @@ impl Model {
         format!("{}{}{:?}", json!([pods, status]), self.observed.claims.len(), self.observed.nodes)
     }
 
-    /// Removes terminating pods, except where no kubelet can confirm that they have stopped.
+    /// Removes terminating pods, except those whose Kubernetes node is down.
     fn finish_stopping(&mut self) {
         for pod in self.observed.pods.clone() {
             if pod.metadata.deletion_timestamp.is_some() && !self.is_down(&pod) {
@@ -86,7 +86,7 @@ impl Model {
         }
     }
 
-    /// Updates the status of the StatefulSet. Returns the revision of pods below the partition.
+    /// Updates the status of the StatefulSet, and returns its `currentRevision`.
     fn update_stateful_set_status(&mut self, set: &Arc<StatefulSet>, revision: &str) -> String {
         let replicas = set.spec.replicas.unwrap_or_default();
         let count = |which: &dyn Fn(&Pod) -> bool| {
@@ -115,8 +115,7 @@ impl Model {
     fn start_missing(&mut self, set: &StatefulSet, current: &str, update: &str) {
         for ordinal in 0..set.spec.replicas.unwrap_or_default() {
             let name = names::pod("lounge", ordinal);
-            // A missing claim is also created for an existing pod that waits for it, as the
-            // controller does.
+            // Like the real controller, also create a missing PVC for a pod that already exists.
             self.ensure_claim(set, &name);
             if self.observed.pods.iter().any(|pod| pod.name_any() == name) {
                 continue;
@@ -161,8 +160,8 @@ impl Model {
         }
     }
 
-    /// Replaces outdated pods as the controller does: from the highest ordinal down to the
-    /// partition. A pod that is not ready blocks the rest.
+    /// Performs one step of a rolling update, from the highest ordinal down to the partition. A pod that is
+    /// not ready blocks the update.
     fn replace_outdated(&mut self, set: &StatefulSet, revision: &str) {
         for ordinal in (rollout::partition(set)..set.spec.replicas.unwrap_or_default()).rev() {
             let name = names::pod("lounge", ordinal);
@@ -173,16 +172,16 @@ impl Model {
             if outdated && pod.metadata.deletion_timestamp.is_none() {
                 if pods::is_ready(&pod) {
                     let running = self.running();
-                    // A template that somebody changes by hand during a rollout reaches as many
-                    // pods as the partition allows, until the change is reverted.
-                    let by_hand = build::template_hash(&set.metadata) != Some(revision);
+                    // A manual edit of the template during a rollout reaches as many pods as the partition
+                    // allows, until the operator reverts it.
+                    let is_manual_edit = build::template_hash(&set.metadata) != Some(revision);
                     // A room of two nodes that no longer has to tolerate a failure may still have two
                     // voters. Its nodes learn of the change only when they restart.
                     let may_pause = self.declared_tolerance() == 0
                         && self.cluster.members.len() == 2
                         && self.cluster.is_up_to_date(&running);
                     assert!(
-                        by_hand
+                        is_manual_edit
                             || set.spec.replicas == Some(1)
                             || may_pause
                             || self.cluster.is_fully_replicated(&running)
@@ -228,14 +227,14 @@ impl Model {
         believed
     }
 
-    fn running_entry(&self, pod: &Pod) -> (String, (String, String)) {
+    fn running_entry(&self, pod: &Pod) -> (String, RunningNode) {
         let name = pod.name_any();
-        (name.clone(), (names::claim(&name), self.host(&name)))
+        (name.clone(), RunningNode { claim: names::claim(&name), host: self.host(&name) })
     }
 
     fn stateful_kubelets(&mut self) {
         let running = self.running();
-        for (name, (claim, _)) in &running {
+        for (name, RunningNode { claim, .. }) in &running {
             let pod = self.observed.pods.iter().find(|pod| pod.name_any() == *name).and_then(|pod| pod.uid());
             let uid = pod.expect("a stored pod has a uid");
             if self.processes.insert(claim.clone(), uid.clone()) != Some(uid) {
@@ -247,7 +246,7 @@ impl Model {
                 }
             }
         }
-        self.processes.retain(|claim, _| running.values().any(|(running, _)| running == claim));
+        self.processes.retain(|claim, _| running.values().any(|node| node.claim == *claim));
         self.cluster.step(&running);
         for pod in self.observed.pods.clone() {
             self.kubelet(&pod, &running);
@@ -266,7 +265,7 @@ impl Model {
             if pod.metadata.deletion_timestamp.is_none() {
                 self.terminate_pod(&pod.name_any());
             }
-            self.observed.nodes.insert(uid, NodeView::Unreachable("no answer in 3 s".into()));
+            self.observed.nodes.insert(uid, NodeView::Unreachable("no response within 3 s".into()));
             return self.set_status(
                 pod,
                 &json!({"phase": "Running", "podIP": "10.0.0.1", "conditions": [
@@ -274,7 +273,7 @@ impl Model {
                 ]}),
             );
         }
-        let Some((claim, _)) = running.get(&pod.name_any()) else {
+        let Some(RunningNode { claim, .. }) = running.get(&pod.name_any()) else {
             let image = pod.spec.as_ref().and_then(|spec| spec.containers[0].image.clone());
             let waiting = json!({"phase": "Pending", "containerStatuses": [{
                 "name": "chat-node", "ready": false, "restartCount": 0, "image": image, "imageID": "",
@@ -353,8 +352,8 @@ impl Model {
         }
     }
 
-    /// Returns whether every shard of a hibernating room would keep the volumes of a majority of its voters
-    /// after losing the volume of `ordinal`.
+    /// Returns whether a hibernating room could lose the volume of pod `ordinal`. Every shard must keep the
+    /// volumes of a majority of its voters.
     pub(crate) fn can_lose_while_hibernating(&self, ordinal: i32) -> bool {
         let lost = names::claim(&names::pod("lounge", ordinal));
         let others = || self.cluster.disks.iter().filter(|(claim, _)| **claim != lost);
@@ -365,7 +364,7 @@ impl Model {
             })
     }
 
-    /// Returns whether every shard would keep its quorum if the volume of `ordinal` were lost now.
+    /// Returns whether every shard would keep its quorum if the volume of pod `ordinal` were lost.
     pub(crate) fn can_lose(&self, ordinal: i32) -> bool {
         self.cluster.can_lose(&[&names::claim(&names::pod("lounge", ordinal))], &self.running())
     }
@@ -401,13 +400,13 @@ pub(super) fn claim_of(name: &str, uid: &str, size: &str, host: &str) -> Persist
     .expect("a claim")
 }
 
-/// Sets the storage request of a PVC to `size`. The capacity is updated too, unless `size` exceeds `largest`.
-pub(super) fn resize(claim: &mut PersistentVolumeClaim, size: &str, largest: &str) {
+/// Sets the storage request of a PVC to `size`. Also updates the capacity, unless `size` exceeds `max_size`.
+pub(super) fn resize(claim: &mut PersistentVolumeClaim, size: &str, max_size: &str) {
     let mut changed = json!(claim);
     changed["metadata"]["resourceVersion"] = size.into();
     changed["metadata"]["annotations"][names::REQUESTED_SIZE_ANNOTATION] = size.into();
     changed["spec"]["resources"]["requests"]["storage"] = size.into();
-    if crate::quantity::parse_milli(size) <= crate::quantity::parse_milli(largest) {
+    if crate::quantity::parse_milli(size) <= crate::quantity::parse_milli(max_size) {
         changed["status"]["capacity"]["storage"] = size.into();
     }
     *claim = serde_json::from_value(changed).expect("a claim");

@@ -48,11 +48,11 @@ impl Model {
     }
 
     pub(super) fn set_deletion_costs(&mut self, deletion_costs: &[DeletionCost]) {
-        for DeletionCost { pod: target, cost, computed_at: at } in deletion_costs {
+        for DeletionCost { pod: target, cost, computed_at } in deletion_costs {
             let pod = self.observed.pods.iter_mut().find(|pod| pod.uid().as_ref() == Some(&target.uid));
             let annotations = Arc::make_mut(pod.expect("the pod was seen")).annotations_mut();
             annotations.insert(names::DELETION_COST_ANNOTATION.into(), cost.to_string());
-            annotations.insert(names::DELETION_COST_TIME_ANNOTATION.into(), at.to_string());
+            annotations.insert(names::DELETION_COST_TIME_ANNOTATION.into(), computed_at.to_string());
         }
     }
 
@@ -66,10 +66,10 @@ impl Model {
         }
     }
 
-    /// Simulates the sudden loss of the pod at index `number`, modulo the number of pods.
-    pub(crate) fn lose_pod(&mut self, number: usize) {
+    /// Simulates the sudden loss of a pod. `index` is taken modulo the number of pods.
+    pub(crate) fn lose_pod(&mut self, index: usize) {
         if !self.observed.pods.is_empty() {
-            let pod = self.observed.pods.remove(number % self.observed.pods.len());
+            let pod = self.observed.pods.remove(index % self.observed.pods.len());
             self.forget(&pod);
         }
     }
@@ -127,21 +127,21 @@ impl Model {
             return;
         }
         let unready_old = old.iter().find(|pod| !pods::is_ready(pod)).and_then(|pod| pod.uid());
-        let first = |pods: Vec<&Pod>| {
+        let first_to_delete = |pods: Vec<&Pod>| {
             pods.into_iter()
                 .min_by_key(|pod| (pods::is_ready(pod), cost(pod).unwrap_or(0)))
                 .and_then(ResourceExt::uid)
         };
-        let going = if new_count > replicas {
-            first(new)
+        let pod_to_delete = if new_count > replicas {
+            first_to_delete(new)
         } else if unready_old.is_some() {
             unready_old
         } else if ready > replicas || live > replicas + 1 {
-            first(old)
+            first_to_delete(old)
         } else {
             None
         };
-        match going {
+        match pod_to_delete {
             Some(uid) => self.stop(&uid),
             None if old_is_gone(live, new_count) => {
                 for _ in new_count..replicas {

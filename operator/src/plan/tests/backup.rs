@@ -155,7 +155,7 @@ fn nodes_start_only_after_the_restore() {
         model.finish_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
         model.settle();
         assert_eq!(model.status().summary, "Serving");
-        assert_eq!(condition(&model, RESTORED), "True Complete: the room began with the backup 24.tar.gz");
+        assert_eq!(condition(&model, RESTORED), "True Complete: the room was restored from backup 24.tar.gz");
         assert_eq!(model.observed.backups.objects, Default::default());
 
         // The restore never runs a second time, even if the workload is lost and the spec changes.

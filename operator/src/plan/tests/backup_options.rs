@@ -133,7 +133,7 @@ fn restoring_the_latest_backup_lists_the_alternatives() {
     model.settle();
     let text = condition(&model, RESTORED);
     for part in [
-        "True Complete: the room began with the backup 24.tar.gz",
+        "True Complete: the room was restored from backup 24.tar.gz",
         "20261220T030000Z-lost.tar.gz (2026-12-20T03:00:00Z, 1.5 MiB)",
         "-older.tar.gz",
         "spec.restore.backup",

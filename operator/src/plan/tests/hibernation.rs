@@ -273,7 +273,7 @@ fn running_restore_delays_hibernation_and_failed_restore_is_retried_after_waking
         restore(&mut model);
         model.observed.backups.restore.as_mut().unwrap().pods = vec![running()];
         set_hibernated(&mut model, true);
-        assert!(message(&model, "Hibernated").contains("when Job lounge-restore has ended"));
+        assert!(message(&model, "Hibernated").contains("once Job lounge-restore has finished"));
         model.finish_restore(i32::from(!succeeds), r#"{"restored": {"name": "monday"}}"#);
         model.settle();
         assert_asleep(&mut model);
@@ -345,7 +345,7 @@ fn volumes_lost_during_hibernation_are_reported_before_waking() {
     let mut model = asleep(stateful_room(3, 1));
     model.lose_disk(1);
     model.settle();
-    assert!(message(&model, "VolumeDeleted").contains("data-lounge-1 is gone"));
+    assert!(message(&model, "VolumeDeleted").contains("data-lounge-1 no longer exists"));
     wake(&mut model, 3);
     assert_eq!(condition(&model, "VolumeDeleted"), "");
 

@@ -92,7 +92,7 @@ fn scaling_and_service_changes_restart_no_node() {
     assert_eq!(model.observed.pods, pod);
     assert_eq!(model.observed.objects.config_map, map);
     let limited = find(&model.status().conditions, condition_types::SCALING_LIMITED).unwrap();
-    assert!(limited.message.contains("spec.replicas is 0, but 1 node runs"), "{}", limited.message);
+    assert!(limited.message.contains("spec.replicas is 0, but 1 node is running"), "{}", limited.message);
     model.edit(|spec| spec.replicas = Some(1));
     model.settle();
     assert!(find(&model.status().conditions, condition_types::SCALING_LIMITED).is_none());

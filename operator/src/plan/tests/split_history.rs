@@ -170,6 +170,6 @@ fn history_is_restored_from_the_same_backup_once_the_nodes_run() {
     assert!(condition(&model, RESTORED).starts_with("Unknown RestoreFailed: its disk has no space"));
     model.finish_restore(0, r#"{"restored": {"name": "24.tar.gz"}}"#);
     model.settle();
-    assert_eq!(condition(&model, RESTORED), "True Complete: the room began with the backup 24.tar.gz");
+    assert_eq!(condition(&model, RESTORED), "True Complete: the room was restored from backup 24.tar.gz");
     assert_eq!(model.observed.backups.objects, Default::default());
 }

@@ -102,7 +102,7 @@ fn replicas_below_tolerance_are_limited() {
     assert_eq!(pods(&model).len(), 3);
     let text = message(&model, condition_types::SCALING_LIMITED);
     assert!(
-        text.contains("spec.replicas is 1, but 3 nodes run") && text.contains("nodeFailures 1"),
+        text.contains("spec.replicas is 1, but 3 nodes are running") && text.contains("nodeFailures is 1"),
         "{text}"
     );
 }

@@ -60,7 +60,7 @@ fn unsafe_recovery_advises_to_restore_unreachable_nodes_first() {
     model.settle();
     let text = message(&model, condition_types::STALLED);
     for part in [
-        "the disks of lounge-2, lounge-3, lounge-4 are gone",
+        "the disks of lounge-2, lounge-3, lounge-4 are lost",
         "first bring back lounge-1, which may have newer data",
     ] {
         assert!(text.contains(part), "{part}: {text}");

@@ -7,50 +7,53 @@ use std::time::Duration;
 
 use crate::Saturation;
 
-/// Minimum interval between two rebalancing rounds. A round takes up to four seconds, and its full effect
-/// must be visible in the nodes' status before the next round starts.
+/// Minimum interval between two rebalancing rounds.
+///
+/// A round takes up to four seconds. The rest of the interval lets the nodes report their new client counts.
 pub const REBALANCE_INTERVAL: Duration = Duration::from_secs(6);
 
-/// Number of clients above the average that a node may always have. Such a small imbalance does not justify
-/// reconnects.
+/// Number of clients by which a node may always exceed the average without being rebalanced. Such a small
+/// imbalance does not justify reconnects.
 const MIN_TOLERATED_SURPLUS: u32 = 8;
 
-/// Time in seconds in which a node should shed its surplus clients, unless the room's rate limit makes that
-/// slower.
+/// Target time, in seconds, for a node to disconnect its surplus clients. The room's rate limit may make it
+/// take longer.
 const SHED_DURATION_SECS: u32 = 4;
-/// Minimum rate, in clients per second, at which a node sheds clients, unless the room's rate limit is lower.
+/// Minimum number of clients that a node disconnects per second while rebalancing. A lower rate limit in the
+/// room's settings takes precedence.
 const MIN_SHED_RATE: u32 = 50;
 
-/// Returns the rate, in clients per second, at which a node should shed `surplus` clients, capped at
-/// `max_rate`.
+/// Returns how many clients per second a node should disconnect to shed `surplus` clients. The result is at
+/// most `max_rate`.
 pub fn move_rate(surplus: u32, max_rate: u32) -> u32 {
     (surplus / SHED_DURATION_SECS).max(MIN_SHED_RATE).min(max_rate)
 }
 
 /// Returns the maximum number of clients that each node should keep, or `None` if no rebalancing is needed.
-/// `clients` is the current client count of each node.
 ///
-/// The load balancer sends a disconnected client to any node, including the node that it just left. Filling
-/// one new node among a hundred would make nearly all clients reconnect, and would relieve the other nodes by
-/// only one percent. So only the fullest node is considered, and the result is the highest limit that brings
-/// that node within 10% of the average.
+/// `clients` is the current client count of each node. The result is the highest limit that brings the
+/// fullest node within 10% of the average.
 ///
-/// If some nodes reject clients while others have capacity, a smaller surplus also triggers rebalancing. That
-/// rule is suspended while `has_new_node` is true, because the rejected clients may be about to connect to
-/// the new node.
-pub fn clients_to_keep(clients: &[u32], refusals: Saturation, has_new_node: bool) -> Option<u32> {
+/// Underloaded nodes do not trigger rebalancing, because the load balancer sends a disconnected client to any
+/// node. Filling one new node among a hundred would make nearly all clients reconnect, for a gain of only one
+/// percent.
+///
+/// If some nodes are full while others have capacity, a smaller imbalance triggers rebalancing. In that
+/// state, nothing is rebalanced while `has_new_node` is true, because rejected clients may be about to
+/// connect to the new node.
+pub fn clients_to_keep(clients: &[u32], saturation: Saturation, has_new_node: bool) -> Option<u32> {
     let nodes = u64::try_from(clients.len()).ok().filter(|nodes| *nodes > 1)?;
     let total: u64 = clients.iter().copied().map(u64::from).sum();
-    let share = u32::try_from(total.div_ceil(nodes)).ok()?;
+    let average = u32::try_from(total.div_ceil(nodes)).ok()?;
     let fullest = clients.iter().copied().max()?;
-    let limit = u64::from(share) + u64::from(share) / 10;
-    let has_to_move = match refusals {
-        Saturation::NoNodes => fullest > share.saturating_add(tolerated_surplus(share)),
+    let limit = u64::from(average) + u64::from(average) / 10;
+    let needs_rebalancing = match saturation {
+        Saturation::NoNodes => fullest > average.saturating_add(tolerated_surplus(average)),
         Saturation::SomeNodes => u64::from(fullest) > limit && !has_new_node,
         // A disconnected client would lose its slot to a waiting client.
         Saturation::WholeRoom => false,
     };
-    if !has_to_move {
+    if !needs_rebalancing {
         return None;
     }
     // Predicts the client count of the fullest node after the load balancer has spread the shed clients
@@ -68,12 +71,15 @@ pub fn clients_to_keep(clients: &[u32], refusals: Saturation, has_new_node: bool
     Some(fits)
 }
 
-/// Returns how many clients above the average (`share`) a node may have before it is rebalanced.
+/// Returns by how many clients a node may exceed the `average` before it is rebalanced.
 ///
-/// The tolerance is the largest of 20% of the average, two standard deviations of random load balancing
-/// (`2 * sqrt(share)`), and [`MIN_TOLERATED_SURPLUS`].
-fn tolerated_surplus(share: u32) -> u32 {
-    (share / 5).max(2 * share.isqrt()).max(MIN_TOLERATED_SURPLUS)
+/// The result is the largest of:
+///
+/// - 20% of the average
+/// - `2 * sqrt(average)`, which is two standard deviations under random load balancing
+/// - [`MIN_TOLERATED_SURPLUS`]
+fn tolerated_surplus(average: u32) -> u32 {
+    (average / 5).max(2 * average.isqrt()).max(MIN_TOLERATED_SURPLUS)
 }
 
 #[cfg(test)]
@@ -85,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_node_is_relieved_while_others_have_places() {
+    fn a_full_node_sheds_clients_while_other_nodes_have_capacity() {
         let clients = [40, 40, 40, 15, 15];
         assert_eq!(keep_without_rejections(&clients), None);
         let keep = clients_to_keep(&clients, Saturation::SomeNodes, false).unwrap();
@@ -116,18 +122,18 @@ mod tests {
     }
 
     #[test]
-    fn a_new_node_in_a_large_room_moves_nobody() {
+    fn a_new_node_in_a_large_room_triggers_no_rebalancing() {
         let mut clients = vec![5_000; 20];
         clients.push(0);
         assert_eq!(keep_without_rejections(&clients), None);
-        // But a node that has far too many is relieved by its surplus alone.
+        // A heavily overloaded node sheds only its own surplus.
         clients[0] = 9_000;
         let keep = keep_without_rejections(&clients).unwrap();
         assert!((5_000..5_500).contains(&keep), "{keep}");
     }
 
     #[test]
-    fn differences_that_chance_explains_are_left_alone() {
+    fn random_imbalance_is_tolerated() {
         for even in [&[16, 0][..], &[40, 30, 20], &[1_150, 850], &[11_500, 8_500], &[7], &[]] {
             assert_eq!(keep_without_rejections(even), None, "{even:?}");
         }

@@ -5,25 +5,26 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-/// Maximum ratio of the forecast's error to the naive (constant load) forecast's error at which the forecast
-/// is used. The value is a heuristic.
+/// Maximum forecast error at which the forecast is still used, relative to the error of assuming a constant
+/// load. The value is a heuristic.
 const MAX_ERROR_RATIO: f64 = 0.5;
-/// Half-life of past forecast errors, as a multiple of the forecast period. The value is a heuristic.
-const ERROR_HALF_LIFE_PERIODS: f64 = 2.0;
+/// Half-life with which past forecast errors decay, as a multiple of the forecast horizon. The value is a
+/// heuristic.
+const ERROR_HALF_LIFE_HORIZONS: f64 = 2.0;
 /// Minimum number of observations required to fit a trend.
 const MIN_OBSERVATIONS: usize = 5;
 
-/// A linear-trend forecaster for the required number of nodes, which tracks its own accuracy.
+/// Forecasts the required number of nodes from a linear trend, and tracks its own accuracy.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forecast {
-    /// The time and the required (fractional) node count of each observation in the last forecast period.
+    /// Recent observations as `(time, required nodes)`, oldest first. The node count is not rounded.
     history: VecDeque<(Duration, f64)>,
-    /// Forecasts whose target time has not been reached, so that they cannot be scored yet.
+    /// Past forecasts for times that are still in the future. Their errors are not known yet.
     pending: VecDeque<PendingForecast>,
     /// Exponentially weighted sum of the absolute forecast errors.
-    errors: f64,
-    /// Exponentially weighted sum of the absolute errors of the naive forecast that the load stays constant.
-    naive_errors: f64,
+    error_sum: f64,
+    /// Exponentially weighted sum of the absolute errors of a naive forecast, which assumes a constant load.
+    naive_error_sum: f64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -34,34 +35,35 @@ struct PendingForecast {
 }
 
 impl Forecast {
-    /// Records the currently `needed` node count and returns the count predicted for `now + period`.
+    /// Records the number of nodes `needed` now, and returns the number predicted for `now + horizon`.
     ///
     /// Returns `None` if the history is too short, or if recent forecasts were not clearly better than
     /// assuming a constant load.
-    pub(crate) fn predict(&mut self, needed: f64, now: Duration, period: Duration) -> Option<f64> {
-        self.score_due_forecasts(needed, now, period);
+    pub(crate) fn predict(&mut self, needed: f64, now: Duration, horizon: Duration) -> Option<f64> {
+        self.record_forecast_errors(needed, now, horizon);
         self.history.push_back((now, needed));
-        while self.history.get(1).is_some_and(|(at, _)| now.saturating_sub(*at) >= period) {
+        while self.history.get(1).is_some_and(|(at, _)| now.saturating_sub(*at) >= horizon) {
             self.history.pop_front();
         }
-        let covers = self.history.front().is_some_and(|(at, _)| now.saturating_sub(*at) >= period);
+        let covers = self.history.front().is_some_and(|(at, _)| now.saturating_sub(*at) >= horizon);
         if !covers || self.history.len() < MIN_OBSERVATIONS {
             return None;
         }
-        let predicted = (needed + self.slope(now) * period.as_secs_f64()).max(0.0);
-        self.pending.push_back(PendingForecast { at: now + period, predicted, naive_prediction: needed });
-        let is_proven = self.naive_errors > 0.0 && self.errors <= MAX_ERROR_RATIO * self.naive_errors;
+        let predicted = (needed + self.slope(now) * horizon.as_secs_f64()).max(0.0);
+        self.pending.push_back(PendingForecast { at: now + horizon, predicted, naive_prediction: needed });
+        let is_proven =
+            self.naive_error_sum > 0.0 && self.error_sum <= MAX_ERROR_RATIO * self.naive_error_sum;
         is_proven.then_some(predicted)
     }
 
-    /// Scores the forecasts that have become due against the actual node count, `needed`, and updates the
-    /// error sums.
-    fn score_due_forecasts(&mut self, needed: f64, now: Duration, period: Duration) {
-        while let Some(expectation) = self.pending.pop_front_if(|expectation| expectation.at <= now) {
+    /// Compares the forecasts made for `now` or earlier with the actual node count, `needed`, and records
+    /// their errors.
+    fn record_forecast_errors(&mut self, needed: f64, now: Duration, horizon: Duration) {
+        while let Some(forecast) = self.pending.pop_front_if(|forecast| forecast.at <= now) {
             let since_last = self.history.back().map_or(0.0, |(at, _)| now.saturating_sub(*at).as_secs_f64());
-            let weight = 0.5_f64.powf(since_last / (ERROR_HALF_LIFE_PERIODS * period.as_secs_f64()));
-            self.errors = self.errors * weight + (needed - expectation.predicted).abs();
-            self.naive_errors = self.naive_errors * weight + (needed - expectation.naive_prediction).abs();
+            let weight = 0.5_f64.powf(since_last / (ERROR_HALF_LIFE_HORIZONS * horizon.as_secs_f64()));
+            self.error_sum = self.error_sum * weight + (needed - forecast.predicted).abs();
+            self.naive_error_sum = self.naive_error_sum * weight + (needed - forecast.naive_prediction).abs();
         }
     }
 
@@ -82,26 +84,26 @@ impl Forecast {
 mod tests {
     use super::*;
 
-    const PERIOD: Duration = Duration::from_secs(30);
+    const HORIZON: Duration = Duration::from_secs(30);
 
     /// Returns the forecast made at each second, for a load given as a function of time in seconds.
     fn forecasts(load: impl Fn(f64) -> f64, seconds: u32) -> Vec<Option<f64>> {
         let mut forecast = Forecast::default();
         let at =
-            |second: u32| forecast.predict(load(second.into()), Duration::from_secs(second.into()), PERIOD);
+            |second: u32| forecast.predict(load(second.into()), Duration::from_secs(second.into()), HORIZON);
         (0..seconds).map(at).collect()
     }
 
     #[test]
-    fn a_steady_rise_is_foreseen_once_that_was_right() {
+    fn a_steady_rise_is_forecast_once_the_forecast_has_proven_accurate() {
         let forecasts = forecasts(|second| 2.0 + second / 60.0, 120);
         assert!(forecasts[..60].iter().all(Option::is_none), "nothing is proven yet");
-        let foreseen = forecasts[100].unwrap();
-        assert!((foreseen - (2.0 + 130.0 / 60.0)).abs() < 0.01, "{foreseen}");
+        let predicted = forecasts[100].unwrap();
+        assert!((predicted - (2.0 + 130.0 / 60.0)).abs() < 0.01, "{predicted}");
     }
 
     #[test]
-    fn a_load_without_a_trend_is_not_foreseen() {
+    fn a_load_without_a_trend_is_not_forecast() {
         // A jump up and down every few seconds.
         let noise = |second: f64| 5.0 + (second * 12.9898).sin() * 2.0;
         assert!(forecasts(noise, 600).iter().all(Option::is_none));
@@ -112,6 +114,6 @@ mod tests {
     fn a_trend_that_ends_is_soon_forgotten() {
         let forecasts = forecasts(|second| second.min(200.0) / 20.0, 400);
         assert!(forecasts[199].is_some());
-        assert!(forecasts[260..].iter().flatten().all(|foreseen| *foreseen < 10.1), "{forecasts:?}");
+        assert!(forecasts[260..].iter().flatten().all(|predicted| *predicted < 10.1), "{forecasts:?}");
     }
 }

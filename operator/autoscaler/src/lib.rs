@@ -26,10 +26,12 @@ pub use saturation::Saturation;
 use objective::ObjectiveScaler;
 use targets::TargetScaler;
 
-/// Suffix for a decision's reason when a scale-down is blocked by a missing node or an unhealthy room.
-const SCALE_DOWN_BLOCKED_REASON: &str = "; the room does not shrink while a node is missing or it is unwell";
+/// Text appended to a decision's reason when a missing node or an unhealthy room blocks a scale-down.
+const SCALE_DOWN_BLOCKED_REASON: &str = "; not scaling down while a node is missing or the room is unhealthy";
 
-/// The autoscaling settings of a room: replica bounds, load targets and waiting-time objective.
+/// The autoscaling settings of a room.
+///
+/// `targets` and all fields after it apply only to target-based scaling.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Policy {
     pub min: u32,
@@ -37,30 +39,31 @@ pub struct Policy {
     /// Maximum number of client connections per chat node.
     pub max_connections: u32,
     pub objective: Option<Objective>,
-    /// Per-node load targets. This field and all following fields apply only to target-based scaling.
+    /// Target average load per chat node.
     pub targets: Targets,
-    /// Processing delay in milliseconds. The room scales up while more than half of its nodes exceed this
-    /// delay.
+    /// Maximum acceptable processing delay, in milliseconds. The room scales up while more than half of its
+    /// nodes exceed it.
     pub max_delay_ms: Option<u32>,
-    /// Forecast horizon. If set, the room scales up for the load predicted this far ahead, provided that
-    /// recent forecasts were accurate.
+    /// How far ahead to forecast the load, so that the room can scale up early. `None` disables forecasting.
+    ///
+    /// The forecast is used only if recent forecasts were accurate.
     pub look_ahead: Option<Duration>,
     /// Extra capacity reserved for new clients, as a percentage of the current load.
     pub headroom_percent: u32,
-    /// Scale-up stabilization window: how long more nodes must be needed before the room scales up.
+    /// Scale-up stabilization window: how long the load must stay high before the room scales up.
     pub scale_up_window: Duration,
-    /// Scale-down stabilization window: how long fewer nodes must suffice before the room scales down.
+    /// Scale-down stabilization window: how long the load must stay low before the room scales down.
     pub scale_down_window: Duration,
 }
 
-/// A snapshot of a room's size, health and per-node load, which is the input to a scaling decision.
+/// The input to a scaling decision: a room's current size, health and per-node load.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observation {
     /// The room's current desired replica count.
     pub replicas: u32,
     /// The load of each chat node, or `None` for a node that is not serving or whose last report is stale.
     pub nodes: Vec<Option<Load>>,
-    /// Whether the room is available to clients and no change to its nodes is in progress.
+    /// Whether the room is available to clients and no rollout or other change to its nodes is in progress.
     pub is_healthy: bool,
 }
 
@@ -117,7 +120,8 @@ impl Observation {
         self.nodes.iter().flatten().filter(|load| !load.is_closed)
     }
 
-    /// Returns the number of nodes that are accepting clients, and their total number of connections.
+    /// Returns the number of nodes that are accepting clients, and the total number of connections on those
+    /// nodes.
     pub fn serving_totals(&self) -> (u32, u64) {
         self.accepting_nodes()
             .fold((0, 0), |(nodes, connections), load| (nodes + 1, connections + u64::from(load.connections)))
@@ -130,8 +134,9 @@ impl Observation {
         )
     }
 
-    /// Returns whether the room is healthy and every replica has reported, so that the observed load is the
-    /// room's entire load.
+    /// Returns whether the room is healthy and every replica has reported its load.
+    ///
+    /// If not, the observed load may be lower than the real load.
     fn is_complete(&self) -> bool {
         self.is_healthy
             && self.nodes.iter().all(Option::is_some)

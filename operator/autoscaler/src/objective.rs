@@ -22,42 +22,42 @@ use self::{
 };
 use crate::{Decision, Observation, Policy, SCALE_DOWN_BLOCKED_REASON, window::Window};
 
-/// Length of one time step. The load is aggregated into one sample per step.
+/// Length of one sampling interval (a "step"). The load is aggregated into one sample per step.
 const STEP: Duration = Duration::from_secs(5);
-/// Half-life of the exponentially weighted error and waiting statistics, in steps (one day).
+/// Half-life of the statistics on forecast errors and waiting time, in 5-second steps. This equals one day.
 const HALF_LIFE_STEPS: f64 = 17_280.0;
-/// Fraction of the waiting-time budget above which the autoscaler plans for less waiting than the objective
-/// allows.
+/// Fraction of the allowed client waiting time above which the autoscaler adds extra headroom.
 ///
-/// Above the threshold, the planned waiting is `allowed / (actual / (threshold * allowed))^2`.
-const BUDGET_TIGHTENING_THRESHOLD: f64 = 0.8;
-/// Length of the warm-up period, in forecast horizons. The autoscaler has no load history after it starts, so
-/// it does not scale down during this period.
+/// Above this threshold, it aims for a waiting time of `allowed / (actual / (threshold * allowed))^2`.
+const WAITING_BUDGET_THRESHOLD: f64 = 0.8;
+/// Length of the warm-up period after startup, as a multiple of the forecast horizon.
+///
+/// The autoscaler does not scale down during warm-up, because it has too little load history.
 const WARM_UP_HORIZONS: u32 = 4;
-/// Scale-down stabilization window: how long fewer nodes must suffice before the room scales down.
+/// Scale-down stabilization window: how long the load must stay low before the room scales down.
 const STABILIZATION_WINDOW: Duration = Duration::from_secs(30);
 /// Minimum headroom, as a fraction of the current demand. With less headroom, new clients need several
 /// attempts to reach a node with a free connection slot.
 const MIN_HEADROOM_FRACTION: f64 = 0.03;
-/// Factor by which a full room's connection count is multiplied to get the capacity to scale up to.
+/// Scale-up factor for a room that is full. The new capacity is at least the connection count times this
+/// factor.
 const FULL_ROOM_GROWTH_FACTOR: f64 = 1.8;
-/// Growth factor that replaces [`FULL_ROOM_GROWTH_FACTOR`] once the room has been full for as long as new
-/// nodes take to start.
+/// Scale-up factor for a room that has stayed full for longer than a node takes to start. It replaces
+/// [`FULL_ROOM_GROWTH_FACTOR`].
 const STILL_FULL_GROWTH_FACTOR: f64 = 2.6;
-/// Cap on the part of the scale-down hysteresis that comes from the forecast error, as a fraction of one
-/// node's capacity.
-const HYSTERESIS_NODE_FRACTION: f64 = 0.05;
-/// Minimum scale-down hysteresis, in standard deviations of a Poisson-distributed client count
-/// (`sqrt(clients)`).
-const HYSTERESIS_POISSON_SIGMAS: f64 = 0.6;
+/// Maximum scale-down margin (hysteresis) due to forecast error, as a fraction of one node's capacity.
+const MAX_HYSTERESIS_NODE_FRACTION: f64 = 0.05;
+/// Minimum scale-down margin (hysteresis), in standard deviations of the client count.
+///
+/// The count is modelled as Poisson-distributed, so one standard deviation is `sqrt(clients)`.
+const MIN_HYSTERESIS_SIGMAS: f64 = 0.6;
 
-/// A room's service level objective for autoscaling: how long clients may wait, and how many node failures to
-/// tolerate.
+/// The service level objective that the autoscaler must meet for a room.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Objective {
     /// Maximum percentage of total client time that may be spent waiting for a connection.
     pub waiting_percent: f64,
-    /// Number of nodes that may fail while the remaining nodes still have capacity for all clients.
+    /// Number of node failures to tolerate. The remaining nodes must have capacity for all clients.
     pub node_failures: u32,
 }
 
@@ -79,11 +79,12 @@ pub(crate) struct ObjectiveScaler {
     start_time: StartTimeEstimator,
     forecaster: Forecaster,
     prediction: Option<Prediction>,
-    /// Recent replica counts that include the hysteresis margin. The room never scales down below their
-    /// maximum.
+    /// Recently required replica counts, including a margin against flapping. The room does not scale down
+    /// below the highest of these counts.
     scale_down_floors: Window<u32>,
-    /// Start and end of the latest period in which the room was full. Interruptions of up to
-    /// [`STABILIZATION_WINDOW`] do not end the period.
+    /// Start and end time of the latest period in which the room was full.
+    ///
+    /// Interruptions of up to [`STABILIZATION_WINDOW`] do not end the period.
     full_period: Option<(Duration, Duration)>,
     /// Time of the first observation since startup or since the last gap in observations.
     observing_since: Option<Duration>,
@@ -114,15 +115,14 @@ impl ObjectiveScaler {
         if let Some(steps) = self.demand.observe(observation, policy.max_connections, is_full, now) {
             steps.into_iter().for_each(|clients| self.forecaster.update(clients, horizon));
             let allowed = objective.waiting_percent / 100.0;
-            let overspent =
-                (self.demand.waiting_fraction() / (BUDGET_TIGHTENING_THRESHOLD * allowed)).max(1.0);
+            let overspent = (self.demand.waiting_fraction() / (WAITING_BUDGET_THRESHOLD * allowed)).max(1.0);
             self.prediction = self.forecaster.predict(allowed / overspent.powi(2));
         }
         let clients = self.demand.estimate(now);
-        let Prediction { change, headroom: spare, error_scale: usual_error } =
+        let Prediction { change, headroom, error_scale } =
             self.prediction.unwrap_or_else(|| Prediction::without_history(clients));
         let expected = (clients + change).max(0.0);
-        let mut capacity = (expected + spare).max(clients * (1.0 + MIN_HEADROOM_FRACTION));
+        let mut capacity = (expected + headroom).max(clients * (1.0 + MIN_HEADROOM_FRACTION));
         if is_full {
             capacity = capacity.max(self.demand.connected() * self.growth_when_full(now));
         }
@@ -132,14 +132,14 @@ impl ObjectiveScaler {
         let needed = nodes(capacity);
         // Hysteresis: without this margin, a load near a multiple of the node capacity would make the replica
         // count flap.
-        let margin = usual_error
-            .min(HYSTERESIS_NODE_FRACTION * per_node)
-            .max(HYSTERESIS_POISSON_SIGMAS * clients.sqrt());
+        let margin = error_scale
+            .min(MAX_HYSTERESIS_NODE_FRACTION * per_node)
+            .max(MIN_HYSTERESIS_SIGMAS * clients.sqrt());
         self.scale_down_floors.push(bounded(nodes(capacity + margin)), now, STABILIZATION_WINDOW);
 
         let mut reason = format!(
-            "{:.0} connections, {expected:.0} expected when new nodes serve in {} s, and {:.0} spare places for at most \
-             {}% waiting need {} at {per_node:.0} each",
+            "{:.0} connections now and {expected:.0} expected in {} s (the node start time), plus headroom of {:.0} for \
+             at most {}% waiting time, need {} at {per_node:.0} connections each",
             self.demand.connected(),
             self.start_time.expected().as_secs(),
             capacity - expected,
@@ -147,10 +147,11 @@ impl ObjectiveScaler {
             format_node_count(needed - objective.node_failures.min(needed)),
         );
         if is_full {
-            reason += "; more clients want to connect than the nodes accept";
+            reason += "; the room is full and is rejecting clients";
         }
         if objective.node_failures > 0 {
-            reason += &format!("; {} more may fail", format_node_count(objective.node_failures));
+            reason +=
+                &format!("; adding {} for failure tolerance", format_node_count(objective.node_failures));
         }
         if bounded(needed) != needed {
             let bound = if needed < policy.min { "minimum" } else { "maximum" };
@@ -162,11 +163,11 @@ impl ObjectiveScaler {
         } else if !observation.is_complete() {
             (replicas, SCALE_DOWN_BLOCKED_REASON)
         } else if !is_warm {
-            (replicas, "; the room does not shrink before the autoscaler has seen more of its load")
+            (replicas, "; not scaling down until the autoscaler has more load history")
         } else {
             match self.scale_down_floors.within(STABILIZATION_WINDOW, now).max() {
-                Some(worth) if worth < replicas => (worth, ""),
-                _ => (replicas, "; the room shrinks if the load falls further, and stays there"),
+                Some(floor) if floor < replicas => (floor, ""),
+                _ => (replicas, "; not scaling down until the load falls further and stays low"),
             }
         };
         Decision { replicas, reason: reason + why }

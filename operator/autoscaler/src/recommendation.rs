@@ -16,8 +16,8 @@ pub struct Targets {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
     pub connections: u32,
-    /// Whether the node is rejecting clients because it is full. If so, demand is higher than `connections`
-    /// shows.
+    /// Whether the node is full and is rejecting clients. If so, the real demand is higher than
+    /// `connections`.
     pub is_overrun: bool,
     /// Whether the node is closed to new clients because it is starting or shutting down.
     pub is_closed: bool,
@@ -25,7 +25,7 @@ pub struct Load {
     pub deliveries: u32,
     /// CPU usage in millicores.
     pub cpu: u32,
-    /// How long client input waits before the busy node processes it, in milliseconds.
+    /// Processing delay: how long client input waits before the node handles it, in milliseconds.
     pub delay_ms: u32,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Recommendation {
     pub(crate) reason: String,
 }
 
-/// The number of nodes that one metric requires, with the inputs that a decision's reason quotes.
+/// The number of nodes that one load metric requires, and the values from which it was computed.
 struct MetricRequirement {
     needed: u32,
     exact: f64,
@@ -47,13 +47,13 @@ struct MetricRequirement {
     name: &'static str,
 }
 
-/// Returns the replica count that the total load requires: the maximum of
-/// `ceil(total * (1 + headroom) / target)` over all metrics that have a target.
+/// Returns the replica count that the total load of `nodes` requires.
 ///
-/// The distribution of load across nodes is ignored, because the room rebalances its clients.
+/// Each metric with a target requires `ceil(total * (1 + headroom) / target)` nodes, and the highest result
+/// is used. The distribution of load across nodes is ignored, because the room rebalances its clients.
 pub(crate) fn recommend(policy: &Policy, nodes: &[Option<Load>]) -> Recommendation {
-    let total = |signal: fn(&Load) -> u32| nodes.iter().flatten().map(signal).map(u64::from).sum::<u64>();
-    let signals = [
+    let total = |metric: fn(&Load) -> u32| nodes.iter().flatten().map(metric).map(u64::from).sum::<u64>();
+    let metrics = [
         (policy.targets.connections.map(|target| (target, total(|load| load.connections))), "connections"),
         (
             policy.targets.deliveries.map(|target| (target, total(|load| load.deliveries))),
@@ -61,8 +61,8 @@ pub(crate) fn recommend(policy: &Policy, nodes: &[Option<Load>]) -> Recommendati
         ),
         (policy.targets.cpu.map(|target| (target, total(|load| load.cpu))), "millicores of CPU"),
     ];
-    let needs = signals.into_iter().filter_map(|(signal, name)| {
-        let (target, total) = signal.filter(|(target, _)| *target > 0)?;
+    let needs = metrics.into_iter().filter_map(|(metric, name)| {
+        let (target, total) = metric.filter(|(target, _)| *target > 0)?;
         let with_headroom = u128::from(total) * (100 + u128::from(policy.headroom_percent));
         let needed = with_headroom.div_ceil(100 * u128::from(target));
         let exact = with_headroom as f64 / (100.0 * f64::from(target));
@@ -77,12 +77,16 @@ pub(crate) fn recommend(policy: &Policy, nodes: &[Option<Load>]) -> Recommendati
     // On a tie, the reason mentions the first metric.
     let most = needs.reduce(|most, next| if next.needed > most.needed { next } else { most });
     let Some(MetricRequirement { needed, exact, total, target, name }) = most else {
-        return Recommendation { replicas: policy.min, exact: 0.0, reason: "no target is set".to_owned() };
+        return Recommendation {
+            replicas: policy.min,
+            exact: 0.0,
+            reason: "no load target is set".to_owned(),
+        };
     };
     let replicas = needed.clamp(policy.min, policy.max);
     let headroom = match policy.headroom_percent {
         0 => String::new(),
-        percent => format!(" and {percent}% headroom"),
+        percent => format!(" with {percent}% headroom"),
     };
     let bound = match replicas {
         _ if replicas == needed => String::new(),

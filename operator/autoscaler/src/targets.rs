@@ -19,8 +19,8 @@ use crate::{
 const SCALE_UP_PERIOD: Duration = Duration::from_secs(15);
 /// Period over which the scale-down rate limit, [`scale_down_limit`], applies.
 const SCALE_DOWN_PERIOD: Duration = Duration::from_secs(60);
-/// Cooldown after a scale-up, during which high processing delay adds no further nodes. It gives the new
-/// nodes time to take over load.
+/// Time after a scale-up during which a high processing delay does not trigger another scale-up. This lets
+/// the new nodes take over load first.
 const DELAY_SCALE_UP_COOLDOWN: Duration = Duration::from_secs(30);
 
 /// The state of target-based scaling for one room.
@@ -38,41 +38,41 @@ struct Sample {
 
 impl TargetScaler {
     pub(crate) fn decide(&mut self, policy: &Policy, observation: &Observation, now: Duration) -> Decision {
-        let Observation { replicas, nodes, is_healthy: is_well } = observation;
-        let mut need = recommendation::recommend(policy, nodes);
+        let Observation { replicas, nodes, is_healthy } = observation;
+        let mut recommended = recommendation::recommend(policy, nodes);
         // The number of waiting clients is unknown, so grow by 50% and estimate again once the new nodes
         // serve.
-        if *is_well && observation.saturation(policy) == Saturation::WholeRoom {
+        if *is_healthy && observation.saturation(policy) == Saturation::WholeRoom {
             let more = (replicas + replicas.div_ceil(2)).min(policy.max);
-            if more > need.replicas {
-                need.replicas = more;
-                need.reason += "; more clients want to connect than the nodes accept";
+            if more > recommended.replicas {
+                recommended.replicas = more;
+                recommended.reason += "; the room is full and is rejecting clients";
             }
         }
-        if *is_well {
-            self.adjust_for_delay(policy, observation, now, &mut need);
+        if *is_healthy {
+            self.adjust_for_delay(policy, observation, now, &mut recommended);
         }
-        self.adjust_for_forecast(policy, now, &mut need);
-        self.record(policy, Sample { replicas: *replicas, needed: need.replicas }, now);
-        let decision = |replicas, why: &str| Decision { replicas, reason: need.reason + why };
+        self.adjust_for_forecast(policy, now, &mut recommended);
+        self.record(policy, Sample { replicas: *replicas, needed: recommended.replicas }, now);
+        let decision = |replicas, why: &str| Decision { replicas, reason: recommended.reason + why };
         if *replicas < policy.min || *replicas > policy.max {
             let replicas = (*replicas).clamp(policy.min, policy.max);
-            return decision(replicas, "; the room is outside of its bounds");
+            return decision(replicas, "; the replica count is outside the configured minimum and maximum");
         }
-        if need.replicas > *replicas {
+        if recommended.replicas > *replicas {
             let stabilized =
                 self.samples.within(policy.scale_up_window, now).map(|sample| sample.needed).min();
             let wanted =
                 stabilized.filter(|_| self.samples.covers(policy.scale_up_window, now)).unwrap_or(*replicas);
             if wanted <= *replicas {
-                return decision(*replicas, "; the room grows if that lasts");
+                return decision(*replicas, "; waiting for the scale-up stabilization window");
             }
             let before = self.samples.within(SCALE_UP_PERIOD, now).map(|sample| sample.replicas).min();
             let most = scale_up_limit(before.unwrap_or(*replicas)).max(*replicas);
-            let limited = if wanted > most { "; not all of them at once" } else { "" };
+            let limited = if wanted > most { "; limited by the maximum scale-up rate" } else { "" };
             return decision(wanted.min(most), limited);
         }
-        if need.replicas < *replicas {
+        if recommended.replicas < *replicas {
             if !observation.is_complete() {
                 return decision(*replicas, SCALE_DOWN_BLOCKED_REASON);
             }
@@ -82,11 +82,11 @@ impl TargetScaler {
                 .filter(|_| self.samples.covers(policy.scale_down_window, now))
                 .unwrap_or(*replicas);
             if wanted >= *replicas {
-                return decision(*replicas, "; the room shrinks if that lasts");
+                return decision(*replicas, "; waiting for the scale-down stabilization window");
             }
             let before = self.samples.within(SCALE_DOWN_PERIOD, now).map(|sample| sample.replicas).max();
             let least = scale_down_limit(before.unwrap_or(*replicas)).min(*replicas);
-            let limited = if wanted < least { "; not all of them at once" } else { "" };
+            let limited = if wanted < least { "; limited by the maximum scale-down rate" } else { "" };
             return decision(wanted.max(least), limited);
         }
         decision(*replicas, "")
@@ -96,40 +96,51 @@ impl TargetScaler {
         self.samples.within(policy.scale_down_window, now).any(|sample| sample.needed > policy.min)
     }
 
-    /// Raises the recommendation to 25% above the current replica count if most nodes exceed the maximum
-    /// processing delay. During the cooldown after a scale-up, only holds the current count.
+    /// Recommends 25% more replicas if most nodes exceed the maximum processing delay.
+    ///
+    /// During the cooldown after a scale-up, recommends the current replica count instead.
     fn adjust_for_delay(
         &self,
         policy: &Policy,
         observation: &Observation,
         now: Duration,
-        need: &mut Recommendation,
+        recommended: &mut Recommendation,
     ) {
         let Some(max_delay_ms) = policy.max_delay_ms else { return };
         let replicas = observation.replicas;
-        let late =
-            observation.nodes.iter().flatten().map(|load| load.delay_ms).filter(|late| *late > max_delay_ms);
-        let (count, longest) = late.fold((0, 0), |(count, longest), late| (count + 1, late.max(longest)));
-        if 2 * count <= observation.nodes.len() || need.replicas > replicas {
+        let delays = observation
+            .nodes
+            .iter()
+            .flatten()
+            .map(|load| load.delay_ms)
+            .filter(|delay_ms| *delay_ms > max_delay_ms);
+        let (count, longest) =
+            delays.fold((0, 0), |(count, longest), delay_ms| (count + 1, delay_ms.max(longest)));
+        if 2 * count <= observation.nodes.len() || recommended.replicas > replicas {
             return;
         }
-        let is_new =
+        let is_in_cooldown =
             self.samples.within(DELAY_SCALE_UP_COOLDOWN, now).any(|sample| sample.replicas < replicas);
-        let more = if is_new { 0 } else { replicas.div_ceil(4) };
-        need.replicas = (replicas + more).min(policy.max);
-        need.reason = format!("{count} of {} nodes are late by up to {longest} ms", observation.nodes.len());
+        let more = if is_in_cooldown { 0 } else { replicas.div_ceil(4) };
+        recommended.replicas = (replicas + more).min(policy.max);
+        recommended.reason = format!(
+            "{count} of {} nodes have a processing delay of up to {longest} ms",
+            observation.nodes.len()
+        );
     }
 
-    /// Raises the recommendation to the replica count forecast for the end of the policy's look-ahead period.
-    fn adjust_for_forecast(&mut self, policy: &Policy, now: Duration, need: &mut Recommendation) {
+    /// Raises the recommended replica count if the load forecast requires more nodes.
+    fn adjust_for_forecast(&mut self, policy: &Policy, now: Duration, recommended: &mut Recommendation) {
         let Some(look_ahead) = policy.look_ahead.filter(|look_ahead| !look_ahead.is_zero()) else { return };
-        let Some(predicted) = self.forecast.predict(need.exact, now, look_ahead) else { return };
+        let Some(predicted) = self.forecast.predict(recommended.exact, now, look_ahead) else { return };
         // Do not add a node for an excess of less than 1% of a node.
         let replicas = ((predicted - 0.01).ceil() as u32).clamp(policy.min, policy.max);
-        if replicas > need.replicas {
-            need.replicas = replicas;
-            need.reason +=
-                &format!("; {replicas} in {} s, if the load goes on to rise", look_ahead.as_secs());
+        if replicas > recommended.replicas {
+            recommended.replicas = replicas;
+            recommended.reason += &format!(
+                "; {replicas} nodes are needed in {} s if the load keeps rising",
+                look_ahead.as_secs()
+            );
         }
     }
 

@@ -57,7 +57,7 @@ impl Room {
 }
 
 #[test]
-fn a_room_grows_at_once_but_not_without_limit() {
+fn scale_up_is_immediate_but_rate_limited() {
     let mut room = Room::new(policy(), 1);
     let decision = room.run_one_second(350);
     assert_eq!(decision.replicas, 4);
@@ -65,7 +65,7 @@ fn a_room_grows_at_once_but_not_without_limit() {
     let mut room = Room::new(policy(), 3);
     let decision = room.run_one_second(4_000);
     assert_eq!(decision.replicas, 7);
-    assert!(decision.reason.ends_with("need 40 nodes at 100 each; not all of them at once"));
+    assert!(decision.reason.ends_with("need 40 nodes at 100 each; limited by the maximum scale-up rate"));
     assert_eq!(room.run_for(Duration::from_secs(14), 4_000).replicas, 7);
     assert_eq!(room.run_for(Duration::from_secs(2), 4_000).replicas, 14);
     assert_eq!(room.run_for(MINUTE, 9_000).replicas, 50);
@@ -73,36 +73,36 @@ fn a_room_grows_at_once_but_not_without_limit() {
 }
 
 #[test]
-fn a_room_shrinks_slowly_to_what_was_needed_lately() {
+fn scale_down_is_gradual_and_follows_the_recent_peak() {
     let mut room = Room::new(policy(), 10);
     room.run_one_second(1_000);
     assert_eq!(room.run_for(2 * MINUTE, 100).replicas, 10);
     assert_eq!(room.run_one_second(600).replicas, 10);
     let decision = room.run_for(Duration::from_secs(178), 100);
-    assert_eq!((decision.replicas, decision.reason.contains("shrinks if that lasts")), (10, true));
-    // The first observation is five minutes old by now, and the peak of 600 is not.
+    assert_eq!((decision.replicas, decision.reason.contains("scale-down stabilization window")), (10, true));
+    // The first observation has left the five-minute window, but the peak of 600 has not.
     assert_eq!(room.run_for(Duration::from_secs(2), 100).replicas, 8);
     assert_eq!(room.run_for(MINUTE + Duration::from_secs(1), 100).replicas, 6);
     assert_eq!(room.run_for(10 * MINUTE, 100).replicas, 1);
 }
 
 #[test]
-fn a_room_does_not_shrink_while_something_is_wrong() {
+fn no_scale_down_while_unhealthy_or_a_node_is_missing() {
     let policy = Policy { scale_down_window: Duration::ZERO, ..policy() };
     let idle = Some(Load::default());
-    let well = Observation { replicas: 3, nodes: vec![idle; 3], is_healthy: true };
-    for wrong in [
-        Observation { is_healthy: false, ..well.clone() },
-        Observation { nodes: vec![idle, idle, None], ..well.clone() },
-        Observation { nodes: vec![idle, idle], ..well.clone() },
+    let healthy = Observation { replicas: 3, nodes: vec![idle; 3], is_healthy: true };
+    for degraded in [
+        Observation { is_healthy: false, ..healthy.clone() },
+        Observation { nodes: vec![idle, idle, None], ..healthy.clone() },
+        Observation { nodes: vec![idle, idle], ..healthy.clone() },
     ] {
-        assert_eq!(Room::new(policy.clone(), 3).observe(&wrong).replicas, 3, "{wrong:?}");
+        assert_eq!(Room::new(policy.clone(), 3).observe(&degraded).replicas, 3, "{degraded:?}");
     }
-    assert_eq!(Room::new(policy, 3).observe(&well).replicas, 2);
+    assert_eq!(Room::new(policy, 3).observe(&healthy).replicas, 2);
 }
 
 #[test]
-fn the_window_begins_anew_after_a_gap() {
+fn the_stabilization_window_restarts_after_a_gap() {
     let mut room = Room::new(policy(), 2);
     room.run_for(4 * MINUTE, 50);
     room.now += MINUTE;
@@ -111,7 +111,7 @@ fn the_window_begins_anew_after_a_gap() {
 }
 
 #[test]
-fn growth_can_wait_for_a_lasting_load() {
+fn scale_up_waits_for_its_stabilization_window() {
     let mut room = Room::new(Policy { scale_up_window: MINUTE, ..policy() }, 1);
     room.run_for(2 * MINUTE, 50);
     assert_eq!(room.run_for(Duration::from_secs(59), 200).replicas, 1);
@@ -119,12 +119,12 @@ fn growth_can_wait_for_a_lasting_load() {
 }
 
 #[test]
-fn the_signal_that_needs_most_decides() {
+fn the_metric_that_needs_the_most_nodes_wins() {
     let targets = Targets { connections: Some(100), deliveries: Some(1_000), cpu: Some(500) };
     let policy = Policy { targets, headroom_percent: 25, ..policy() };
     for (deliveries, cpu, replicas, reason) in [
-        (4_000, 100, 5, "4000 deliveries per second need 5 nodes at 1000 each and 25% headroom"),
-        (100, 900, 3, "900 millicores of CPU need 3 nodes at 500 each and 25% headroom"),
+        (4_000, 100, 5, "4000 deliveries per second need 5 nodes at 1000 each with 25% headroom"),
+        (100, 900, 3, "900 millicores of CPU need 3 nodes at 500 each with 25% headroom"),
     ] {
         let nodes = vec![Some(Load { connections: 100, deliveries, cpu, ..Load::default() })];
         let decision =
@@ -134,18 +134,18 @@ fn the_signal_that_needs_most_decides() {
 }
 
 #[test]
-fn a_room_that_refuses_clients_grows_although_its_load_is_low() {
+fn a_room_that_rejects_clients_scales_up_despite_low_load() {
     let full = Some(Load { connections: 80, is_overrun: true, ..Load::default() });
     let mut observation = Observation { replicas: 2, nodes: vec![full; 2], is_healthy: true };
     let decision = Room::new(policy(), 2).observe(&observation);
     assert_eq!(decision.replicas, 3);
-    assert!(decision.reason.contains("more clients want to connect"), "{}", decision.reason);
+    assert!(decision.reason.contains("is rejecting clients"), "{}", decision.reason);
     observation.is_healthy = false;
     assert_eq!(Room::new(policy(), 2).observe(&observation).replicas, 2, "a node is starting already");
 }
 
 #[test]
-fn one_newcomer_at_a_full_node_does_not_grow_a_room_with_free_places() {
+fn a_full_node_does_not_scale_up_a_room_with_free_capacity() {
     let targets = Targets { connections: Some(32), ..Targets::default() };
     let policy = Policy { max_connections: 40, targets, ..policy() };
     let node = |connections| Some(Load { connections, is_overrun: connections == 40, ..Load::default() });
@@ -155,11 +155,15 @@ fn one_newcomer_at_a_full_node_does_not_grow_a_room_with_free_places() {
     assert_eq!(decide([40, 40, 40, 16, 15].map(node).into()), 5);
     assert_eq!(decide([40, 40, 40, 39, 38].map(node).into()), 8);
     let leaving = Some(Load { is_closed: true, ..Load::default() });
-    assert_eq!(decide(vec![node(40), node(40), node(40), node(40), leaving]), 8, "it takes no clients");
+    assert_eq!(
+        decide(vec![node(40), node(40), node(40), node(40), leaving]),
+        8,
+        "a closed node adds no capacity"
+    );
 }
 
 #[test]
-fn a_room_grows_while_most_of_its_nodes_are_late() {
+fn a_room_scales_up_while_most_nodes_exceed_the_delay_limit() {
     let policy = Policy { max_delay_ms: Some(50), ..policy() };
     let late = |delay_ms| Some(Load { connections: 60, delay_ms, ..Load::default() });
     let observe = |room: &mut Room, delay_ms: &[u32]| {
@@ -173,7 +177,10 @@ fn a_room_grows_while_most_of_its_nodes_are_late() {
     );
     let mut room = Room::new(policy, 4);
     let decision = observe(&mut room, &[80, 90, 70, 20]);
-    assert_eq!((decision.replicas, &*decision.reason), (5, "3 of 4 nodes are late by up to 90 ms"));
+    assert_eq!(
+        (decision.replicas, &*decision.reason),
+        (5, "3 of 4 nodes have a processing delay of up to 90 ms")
+    );
     // The new node has to get clients first.
     for _ in 0..30 {
         assert_eq!(observe(&mut room, &[80, 80, 80, 80, 0]).replicas, 5);
@@ -182,7 +189,7 @@ fn a_room_grows_while_most_of_its_nodes_are_late() {
 }
 
 #[test]
-fn a_room_grows_before_a_rising_load_needs_it() {
+fn look_ahead_scales_up_before_a_rising_load_requires_it() {
     let rise = |look_ahead| {
         let mut room = Room::new(Policy { look_ahead, ..policy() }, 1);
         // One connection more every second; the third node is needed after 201 seconds.
@@ -204,7 +211,7 @@ proptest! {
 
     /// After any load history, a constant load converges to the replica count that it requires.
     #[test]
-    fn a_constant_load_gets_what_it_needs(
+    fn a_constant_load_converges_to_the_required_replica_count(
         past in proptest::collection::vec((1..200_u64, 0..6_000_u32), 0..20),
         connections in 0..6_000_u32,
         replicas in 1..50_u32,

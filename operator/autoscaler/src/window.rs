@@ -2,11 +2,12 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-/// Maximum interval between two observations. A longer interval is a gap, during which the load is unknown.
+/// Maximum expected interval between two observations. A longer interval counts as a gap in the load history.
 const MAX_GAP: Duration = Duration::from_secs(10);
 
-/// A sliding window of timestamped values. The values are run-length encoded, so even a long window is small
-/// while the load is stable.
+/// A sliding window of timestamped values.
+///
+/// The values are run-length encoded, so a long window uses little memory while the value is stable.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Window<T>(VecDeque<Run<T>>);
 
@@ -35,10 +36,11 @@ impl<T: Copy + PartialEq> Window<T> {
         self.0.back().is_some_and(|last| now.saturating_sub(last.to) > MAX_GAP)
     }
 
-    /// Returns the values of the last `window`, latest first, with consecutive duplicates merged.
+    /// Returns the values recorded within `window` before `now`, latest first. Consecutive duplicates are
+    /// merged.
     pub(crate) fn within(&self, window: Duration, now: Duration) -> impl Iterator<Item = T> {
-        let begin = now.saturating_sub(window);
-        self.0.iter().rev().take_while(move |stretch| stretch.to >= begin).map(|stretch| stretch.value)
+        let start = now.saturating_sub(window);
+        self.0.iter().rev().take_while(move |run| run.to >= start).map(|run| run.value)
     }
 
     /// Returns whether the recorded history reaches back at least `window` from `now`.

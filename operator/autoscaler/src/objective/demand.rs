@@ -9,19 +9,22 @@ use std::time::Duration;
 use super::{HALF_LIFE_STEPS, STEP};
 use crate::Observation;
 
-/// Time that the clients of a lost node are given to reconnect. Demand counts as unknown during this time.
+/// Time that clients are given to reconnect after their node is lost. Demand is treated as unknown during
+/// this time.
 const RECONNECT_PERIOD: Duration = Duration::from_secs(30);
 /// Time that waiting clients need to connect once the room is no longer full.
 const BACKLOG_DRAIN_PERIOD: Duration = Duration::from_secs(3);
-/// Maximum number of steps buffered while demand is unknown. A room at its maximum size may stay full for
-/// days, so at this limit the connection count is taken as the demand.
+/// Maximum number of samples (one per step) that are buffered while demand is unknown.
+///
+/// At this limit, the connection count is used as the demand. The limit is needed because a room at its
+/// maximum size may stay full for days.
 const MAX_PENDING_STEPS: usize = 360;
-/// Number of steps over which the growth rate of demand is measured just before the room became full.
+/// Number of recent time steps used to measure how fast demand was growing before the room became full.
 const TREND_STEPS: usize = 3;
 /// Maximum time for which the growth of demand is extrapolated while the room is full.
 const MAX_EXTRAPOLATION: Duration = Duration::from_secs(120);
-/// How long a measured node capacity below the connection limit stays in effect. After this time, nodes are
-/// assumed to reach the configured limit again.
+/// How long a measured node capacity stays valid. After this time, nodes are assumed to reach the configured
+/// connection limit again.
 const OBSERVED_CAPACITY_TTL: Duration = Duration::from_secs(6 * 3_600);
 
 /// Estimates the number of clients that want to be connected, including clients that are waiting.
@@ -29,28 +32,29 @@ const OBSERVED_CAPACITY_TTL: Duration = Duration::from_secs(6 * 3_600);
 pub(super) struct DemandEstimator {
     connected: f64,
     serving: usize,
-    /// Peak connection count in the current step. Using the peak avoids missing clients that are moving
-    /// between nodes.
+    /// Peak connection count in the current time step. The peak is used so that clients moving between nodes
+    /// are not missed.
     step_peak: f64,
-    /// End time of the current step, or `None` before the first observation.
+    /// End of the current time step, or `None` before the first observation.
     step_end: Option<Duration>,
-    /// Demand in the most recent steps for which it is known, latest first.
+    /// The most recent known demand values, in clients, latest first. There is one value per time step.
     known_demand: [Option<f64>; TREND_STEPS + 1],
-    /// Peak connection count of each step since demand was last known.
+    /// Peak connection count of each time step whose demand is not known yet.
     pending_steps: Vec<f64>,
     unknown_until: Duration,
     full_since: Option<Duration>,
-    /// Whether the room was full and rejected clients during any of the pending steps.
+    /// Whether the room has been full at any time since demand was last known.
     was_full: bool,
     observed_capacity: Option<ObservedCapacity>,
-    /// Exponentially weighted sum of the demand in each step, in client-steps.
+    /// Exponentially weighted sum of the number of clients over all time steps.
     total_client_steps: f64,
-    /// Exponentially weighted sum of the number of waiting clients in each step, in client-steps.
+    /// Exponentially weighted sum of the number of waiting clients over all time steps.
     waiting_client_steps: f64,
 }
 
-/// The per-node capacity measured when the room was last full. It is below the configured connection limit if
-/// the nodes ran short of memory.
+/// The number of clients per node, measured when the room was last full.
+///
+/// This is below the configured connection limit if the nodes ran short of memory.
 #[derive(Clone, Copy, Debug)]
 struct ObservedCapacity {
     clients: f64,
@@ -59,8 +63,9 @@ struct ObservedCapacity {
 }
 
 impl DemandEstimator {
-    /// Records an observation. Returns the demand of each newly completed step, or `None` if the current step
-    /// has not ended or demand is still unknown.
+    /// Records an observation, and returns the demand of each newly completed time step.
+    ///
+    /// Returns `None` if the current step has not ended or demand is still unknown.
     pub(super) fn observe(
         &mut self,
         observation: &Observation,
@@ -86,10 +91,10 @@ impl DemandEstimator {
         } else {
             self.full_since = None;
             self.observed_capacity
-                .take_if(|places| places.limit != limit || now - places.at > OBSERVED_CAPACITY_TTL);
-            if let Some(places) = &mut self.observed_capacity {
+                .take_if(|capacity| capacity.limit != limit || now - capacity.at > OBSERVED_CAPACITY_TTL);
+            if let Some(capacity) = &mut self.observed_capacity {
                 let most = observation.accepting_nodes().map(|load| load.connections).max().unwrap_or(0);
-                places.clients = places.clients.max(most.into());
+                capacity.clients = capacity.clients.max(most.into());
             }
         }
         self.step_peak = self.step_peak.max(self.connected);
@@ -103,21 +108,23 @@ impl DemandEstimator {
             .then(|| self.interpolate_pending_steps())
     }
 
-    /// Drains the pending steps and returns their demand, interpolated linearly between the last known demand
-    /// and the latest step. No step's demand is lower than its observed connection count.
+    /// Drains the buffered time steps, and returns the estimated demand of each.
+    ///
+    /// Demand is interpolated linearly between the last known value and the latest step. It is never lower
+    /// than the step's connection count.
     fn interpolate_pending_steps(&mut self) -> Vec<f64> {
         let mut steps = std::mem::take(&mut self.pending_steps);
         let (count, to) = (steps.len() as f64, steps.last().copied().unwrap_or_default());
         let from = self.known_demand[0].unwrap_or(to);
         // Clients count as waiting only if the room was full. Otherwise, nodes were not reporting or clients
         // were reconnecting.
-        let has_refused = std::mem::take(&mut self.was_full);
+        let was_full = std::mem::take(&mut self.was_full);
         for (at, clients) in steps.iter_mut().enumerate() {
             let decay = 1.0 - std::f64::consts::LN_2 / HALF_LIFE_STEPS;
             // For the waiting time, assume that all current clients arrived at the start of the pending
             // steps.
             self.waiting_client_steps =
-                self.waiting_client_steps * decay + if has_refused { (to - *clients).max(0.0) } else { 0.0 };
+                self.waiting_client_steps * decay + if was_full { (to - *clients).max(0.0) } else { 0.0 };
             self.total_client_steps = self.total_client_steps * decay + to.max(*clients);
             *clients = clients.max(from + (to - from) * (at + 1) as f64 / count);
             self.known_demand.rotate_right(1);
@@ -126,8 +133,8 @@ impl DemandEstimator {
         steps
     }
 
-    /// Returns the estimated fraction of client time spent waiting for a connection, weighted towards recent
-    /// steps.
+    /// Returns the estimated fraction of client time spent waiting for a connection. Recent samples have more
+    /// weight.
     pub(super) fn waiting_fraction(&self) -> f64 {
         self.waiting_client_steps / self.total_client_steps.max(1.0)
     }
@@ -136,8 +143,9 @@ impl DemandEstimator {
         self.connected
     }
 
-    /// Returns the estimated current demand. While the room is full, extrapolates the preceding growth, up to
-    /// twice the last known demand.
+    /// Returns the estimated number of clients that currently want to be connected.
+    ///
+    /// While the room is full, the earlier growth is extrapolated, up to twice the last known demand.
     pub(super) fn estimate(&self, now: Duration) -> f64 {
         let last = self.known_demand[0].unwrap_or_default();
         let Some(full_since) = self.full_since else { return self.connected.max(last) };
@@ -147,14 +155,15 @@ impl DemandEstimator {
         self.connected.max(last + beyond.min(last))
     }
 
-    /// Returns the number of clients that one node can hold: the observed capacity if that is below 90% of
-    /// `max_connections`, and otherwise `max_connections`.
+    /// Returns the number of clients that one node can hold.
+    ///
+    /// This is `max_connections`, unless the measured capacity is below 90% of that limit.
     pub(super) fn node_capacity(&self, max_connections: u32) -> f64 {
         let max = f64::from(max_connections.max(1));
         // A room counts as full slightly before all its slots are taken, so ignore small shortfalls.
         self.observed_capacity
-            .map(|places| places.clients)
-            .filter(|places| (1.0..0.9 * max).contains(places))
+            .map(|capacity| capacity.clients)
+            .filter(|capacity| (1.0..0.9 * max).contains(capacity))
             .unwrap_or(max)
     }
 }

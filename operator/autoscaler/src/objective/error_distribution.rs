@@ -6,26 +6,34 @@
 
 use super::HALF_LIFE_STEPS;
 
-/// Normalized error of the first histogram bucket. Bucket `i` represents
-/// `FIRST_BUCKET_VALUE * BUCKET_GROWTH_FACTOR^i`.
+/// Value of the first histogram bucket, as a multiple of the typical forecast error.
+///
+/// Bucket `i` has the value `FIRST_BUCKET_VALUE * BUCKET_GROWTH_FACTOR^i`.
 const FIRST_BUCKET_VALUE: f64 = 0.25;
 const BUCKET_GROWTH_FACTOR: f64 = 1.08;
 const BUCKET_COUNT: usize = 96;
-/// Fraction of the waiting-time budget that the headroom is sized for. The rest is a safety margin, because
-/// past errors predict future errors only roughly.
+/// Fraction of the allowed client waiting time that the autoscaler plans to use.
+///
+/// The rest is a safety margin, because past forecast errors predict future errors only roughly.
 const PLANNED_BUDGET_FRACTION: f64 = 0.7;
-/// Minimum weight of the heavy-tailed prior, which accounts for errors larger than any observed so far.
+/// Minimum weight of the prior distribution of forecast errors. The prior is heavy-tailed, to allow for
+/// errors larger than any observed so far.
 const MIN_PRIOR_WEIGHT: f64 = 0.1;
-/// Number of steps after which the prior's extra weight has fallen from 1 to 1/2. The extra weight is
-/// `PRIOR_DECAY_STEPS / (PRIOR_DECAY_STEPS + steps)`.
+/// Number of samples after which the prior distribution has lost half of its initial extra weight.
+///
+/// The extra weight is `PRIOR_DECAY_STEPS / (PRIOR_DECAY_STEPS + steps)`, with one sample per step.
 const PRIOR_DECAY_STEPS: f64 = 100.0;
 
-/// A histogram of normalized under-forecasts, with logarithmic buckets and exponential forgetting.
+/// A histogram of how far the actual demand exceeded the forecast.
+///
+/// Errors are measured relative to the typical error at the time (the error scale). Buckets are logarithmic,
+/// and old samples decay exponentially.
 #[derive(Clone, Debug)]
 pub(super) struct ErrorDistribution {
-    /// Weight of each histogram bucket: the decayed sum of the error scales of the samples in that bucket.
+    /// Weight of each histogram bucket. Each sample adds the typical forecast error at its time, and old
+    /// samples decay.
     weights: [f64; BUCKET_COUNT],
-    /// Exponentially weighted sum of the error scales of all samples.
+    /// Exponentially weighted sum of the typical forecast error (the error scale) over all samples.
     scale_sum: f64,
     /// Exponentially weighted sum of the client counts of all samples.
     client_sum: f64,
@@ -39,8 +47,10 @@ impl Default for ErrorDistribution {
 }
 
 impl ErrorDistribution {
-    /// Records a forecast error. `error` is the actual minus the predicted client count, and `scale` is the
-    /// error scale at the time of the forecast.
+    /// Records a forecast error.
+    ///
+    /// `error` is the actual minus the predicted client count. `scale` is the typical error at the time of
+    /// the forecast.
     pub(super) fn add(&mut self, error: f64, scale: f64, clients: f64) {
         let decay = 1.0 - std::f64::consts::LN_2 / HALF_LIFE_STEPS;
         for sum in self.weights.iter_mut().chain([&mut self.scale_sum, &mut self.client_sum, &mut self.steps])
@@ -57,15 +67,17 @@ impl ErrorDistribution {
         }
     }
 
-    /// Returns the smallest headroom, as a multiple `k` of the error scale, that keeps the expected fraction
-    /// of client time spent waiting within `waiting`.
+    /// Returns the headroom needed to meet the waiting-time objective, as a multiple of the typical forecast
+    /// error (`scale`).
     ///
-    /// The expected waiting is the shortfall `sum(max(0, error - k * scale))` over past samples, plus the
-    /// shortfall under a heavy-tailed prior. It must not exceed
-    /// `PLANNED_BUDGET_FRACTION * waiting * sum(clients)`.
-    pub(super) fn headroom_multiple(&self, waiting: f64, scale: f64, clients: f64) -> f64 {
+    /// `allowed_waiting` is the fraction of client time that may be spent waiting for a connection.
+    ///
+    /// The result is the smallest `k` whose expected shortfall is at most `PLANNED_BUDGET_FRACTION *
+    /// allowed_waiting * sum(clients)`. The expected shortfall is `sum(max(0, error - k * scale))` over past
+    /// samples, plus a term for a heavy-tailed prior.
+    pub(super) fn headroom_multiple(&self, allowed_waiting: f64, scale: f64, clients: f64) -> f64 {
         let (total_scale, all_clients) = (self.scale_sum + scale, self.client_sum + clients);
-        let allowed = PLANNED_BUDGET_FRACTION * waiting * all_clients;
+        let allowed = PLANNED_BUDGET_FRACTION * allowed_waiting * all_clients;
         // The worst error may not have occurred yet, especially in the first hours. So a heavy-tailed (Lomax)
         // prior is added to the observed distribution.
         let prior_weight =

@@ -15,36 +15,42 @@ use std::{collections::VecDeque, time::Duration};
 use super::{STEP, error_distribution::ErrorDistribution};
 
 const FEATURE_COUNT: usize = 3;
-/// Number of steps over which the short-term trend feature is measured.
+/// Number of time steps over which the short-term trend of demand is measured.
 const SHORT_TREND_STEPS: usize = 2;
-/// Maximum number of steps kept in the history, which is about twice the longest forecast horizon.
+/// Maximum number of time steps kept in the history. This is about twice the longest forecast horizon.
 const MAX_HISTORY_STEPS: usize = 400;
 /// Time constant, in steps, of the exponential moving average of demand.
 const MOVING_AVERAGE_STEPS: f64 = 400.0;
 /// Forecast error assumed before any error has been measured, as a fraction of the client count.
 const INITIAL_ERROR_FRACTION: f64 = 0.05;
-/// Time constant of the long-term mean absolute error, in forecast horizons.
+/// Time constant of the long-term moving average of the forecast error, as a multiple of the forecast
+/// horizon.
 const LONG_TERM_ERROR_HORIZONS: f64 = 20.0;
-/// Weight of the short-term mean error in the error scale. The long-term mean error has the remaining weight.
+/// Weight of the short-term average when estimating the typical forecast error. The long-term average has the
+/// remaining weight.
 const SHORT_TERM_ERROR_WEIGHT: f64 = 0.3;
-/// Fraction of the predicted change that is added to the error scale, so that large predictions get more
-/// headroom.
+/// Fraction of the predicted change in demand that is added to the expected forecast error. This gives large
+/// predicted changes more headroom.
 const PREDICTED_CHANGE_WEIGHT: f64 = 0.05;
-/// Lower bound of the error scale, in standard deviations of a Poisson-distributed client count
-/// (`sqrt(clients)`).
-const POISSON_NOISE_SIGMAS: f64 = 1.75;
-/// Maximum headroom, in connection slots per client.
+/// Lower bound on the expected forecast error, in standard deviations of the client count.
+///
+/// The count is modelled as Poisson-distributed, so one standard deviation is `sqrt(clients)`.
+const MIN_ERROR_SIGMAS: f64 = 1.75;
+/// Maximum ratio of headroom (spare connection slots) to the number of clients.
 const MAX_HEADROOM_RATIO: f64 = 1.1;
-/// Number of recent steps in which demand must have reached its moving average for the headroom cap to assume
-/// that it may return there. This keeps one old burst from holding the cap high.
+/// Number of recent time steps that are searched for the peak demand.
+///
+/// This peak limits the maximum headroom, so that an old burst does not keep the headroom high.
 const RECENT_PEAK_STEPS: usize = 150;
-/// Effective memory of the regression, in steps. The forgetting factor is `1 - 1 / REGRESSION_MEMORY_STEPS`.
+/// Approximate number of time steps that the regression remembers. The forgetting factor is
+/// `1 - 1 / REGRESSION_MEMORY_STEPS`.
 const REGRESSION_MEMORY_STEPS: f64 = 4_000.0;
-/// Scale of the Cauchy weight function that down-weights outliers in the regression. A sample whose magnitude
-/// is this many error scales gets half weight.
+/// Scale parameter of the Cauchy weight function, which reduces the influence of outliers on the regression.
+///
+/// A sample that is this many times the typical forecast error gets half weight.
 const OUTLIER_SCALE: f64 = 5.0;
-/// Ridge (L2) penalty of the regression. It keeps the weights near zero until roughly this many samples
-/// support other values.
+/// Ridge (L2) penalty of the regression. The weights stay near zero until there are roughly this many
+/// samples.
 const RIDGE_PENALTY: f64 = 20.0;
 
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +59,8 @@ pub(super) struct Prediction {
     pub(super) change: f64,
     /// Extra connection slots needed to meet the waiting-time objective despite forecast errors.
     pub(super) headroom: f64,
-    /// Typical size of the forecast error, in clients, based on the mean absolute error of recent forecasts.
+    /// Typical size of the forecast error, in clients. It is based on the mean absolute error of recent
+    /// forecasts.
     pub(super) error_scale: f64,
 }
 
@@ -67,21 +74,21 @@ impl Prediction {
 /// Forecasts demand by online ridge regression, and sizes the headroom from past forecast errors.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Forecaster {
-    /// Demand and forecast of the most recent steps, latest first.
+    /// Demand and forecast of the most recent time steps, latest first.
     history: VecDeque<Step>,
-    /// Forecast horizon, in steps.
+    /// How far ahead demand is forecast, in time steps.
     horizon_steps: usize,
     moving_average: Option<f64>,
-    /// Moving average of the absolute forecast error over about one horizon, which reacts quickly to a burst.
+    /// Short-term moving average of the absolute forecast error, in clients. It reacts quickly to a burst.
     short_term_error: f64,
-    /// Moving average of the absolute forecast error over [`LONG_TERM_ERROR_HORIZONS`] horizons, which stays
-    /// raised after a burst.
+    /// Long-term moving average of the absolute forecast error, in clients. It stays high for a while after a
+    /// burst.
     long_term_error: f64,
     regression: RidgeRegression,
     errors: ErrorDistribution,
 }
 
-/// The demand in one time step, together with the features and the forecast computed at that step.
+/// The observed demand, regression features and forecast of one time step.
 #[derive(Clone, Copy, Debug)]
 struct Step {
     clients: f64,
@@ -91,8 +98,10 @@ struct Step {
 }
 
 impl Forecaster {
-    /// Adds the demand of the next step: scores the forecast made one horizon ago, updates the regression,
-    /// and makes a new forecast.
+    /// Records the number of `clients` in the latest time step, and forecasts the demand `horizon` ahead.
+    ///
+    /// The earlier forecast for this step is compared with `clients`, to update the regression and the error
+    /// statistics.
     pub(super) fn update(&mut self, clients: f64, horizon: Duration) {
         let steps = horizon.div_duration_f64(STEP).round() as usize;
         if self.moving_average.is_none() {
@@ -108,7 +117,8 @@ impl Forecaster {
             let change = clients - then.clients;
             let error = change - then.predicted_change;
             self.errors.add(error, then.error_scale, clients);
-            self.regression.add(then.features.map(|sign| sign / then.error_scale), change / then.error_scale);
+            self.regression
+                .add(then.features.map(|feature| feature / then.error_scale), change / then.error_scale);
             self.short_term_error += (error.abs() - self.short_term_error) / horizon;
             self.long_term_error +=
                 (error.abs() - self.long_term_error) / (LONG_TERM_ERROR_HORIZONS * horizon);
@@ -118,35 +128,30 @@ impl Forecaster {
         let trend = |steps: usize| {
             self.history.get(steps - 1).map_or(0.0, |then| (clients - then.clients) * horizon / steps as f64)
         };
-        let signs = [trend(SHORT_TREND_STEPS), trend(steps), *average - clients];
-        let change = self.regression.weights().iter().zip(signs).map(|(weight, sign)| weight * sign).sum();
+        let features = [trend(SHORT_TREND_STEPS), trend(steps), *average - clients];
+        let predicted_change =
+            self.regression.weights().iter().zip(features).map(|(weight, feature)| weight * feature).sum();
         // error scale = 0.3 * short-term error + 0.7 * long-term error + 0.05 * |predicted change|
         let mixed = SHORT_TERM_ERROR_WEIGHT * self.short_term_error
             + (1.0 - SHORT_TERM_ERROR_WEIGHT) * self.long_term_error
-            + PREDICTED_CHANGE_WEIGHT * f64::abs(change);
+            + PREDICTED_CHANGE_WEIGHT * f64::abs(predicted_change);
         // Even a load that has been flat for hours has Poisson noise, because users come and go at random.
-        let usual_error = mixed.max(POISSON_NOISE_SIGMAS * clients.sqrt()).max(1.0);
-        self.history.push_front(Step {
-            clients,
-            features: signs,
-            predicted_change: change,
-            error_scale: usual_error,
-        });
+        let error_scale = mixed.max(MIN_ERROR_SIGMAS * clients.sqrt()).max(1.0);
+        self.history.push_front(Step { clients, features, predicted_change, error_scale });
         self.history.truncate(MAX_HISTORY_STEPS);
     }
 
-    /// Returns the latest forecast and its headroom, or `None` if the history is empty.
+    /// Returns the latest forecast and the headroom that it requires, or `None` if the history is empty.
     ///
-    /// `waiting` is the fraction of client time that may be spent waiting for a connection.
-    pub(super) fn predict(&self, waiting: f64) -> Option<Prediction> {
-        let Step { clients, predicted_change: change, error_scale: usual_error, .. } =
-            *self.history.front()?;
-        let spare = usual_error * self.errors.headroom_multiple(waiting, usual_error, clients);
+    /// `allowed_waiting` is the fraction of client time that may be spent waiting for a connection.
+    pub(super) fn predict(&self, allowed_waiting: f64) -> Option<Prediction> {
+        let Step { clients, predicted_change, error_scale, .. } = *self.history.front()?;
+        let headroom = error_scale * self.errors.headroom_multiple(allowed_waiting, error_scale, clients);
         // No amount of headroom covers every spike, so cap the headroom to bound what one spike can cost.
         let recent = self.history.iter().take(RECENT_PEAK_STEPS).map(|step| step.clients).fold(0.0, f64::max);
         let max_headroom =
-            MAX_HEADROOM_RATIO * clients.max(self.moving_average?.max(usual_error).min(recent));
-        Some(Prediction { change, headroom: spare.min(max_headroom), error_scale: usual_error })
+            MAX_HEADROOM_RATIO * clients.max(self.moving_average?.max(error_scale).min(recent));
+        Some(Prediction { change: predicted_change, headroom: headroom.min(max_headroom), error_scale })
     }
 
     pub(super) fn clear_history(&mut self) {
@@ -163,8 +168,9 @@ struct RidgeRegression {
 }
 
 impl RidgeRegression {
-    /// Decays the sums and adds one sample. The features and the observed `change` must be normalized by the
-    /// error scale.
+    /// Adds one training sample, and decays the weight of earlier samples.
+    ///
+    /// `features` and the observed `change` in demand must both be divided by the typical forecast error.
     fn add(&mut self, features: [f64; FEATURE_COUNT], change: f64) {
         let decay = 1.0 - 1.0 / REGRESSION_MEMORY_STEPS;
         // Down-weight outliers. Otherwise, one burst after a quiet hour would outweigh all other samples.

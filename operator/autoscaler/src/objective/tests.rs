@@ -15,7 +15,7 @@ struct Room {
     now: u64,
     is_healthy: bool,
     /// Number of nodes whose load reports do not arrive.
-    silent: u32,
+    unreported_nodes: u32,
     changes: Vec<Decision>,
     waited: u64,
 }
@@ -46,7 +46,7 @@ impl Room {
             nodes,
             now: 0,
             is_healthy: true,
-            silent: 0,
+            unreported_nodes: 0,
             changes: Vec::new(),
             waited: 0,
         }
@@ -56,7 +56,8 @@ impl Room {
         self.nodes.len() as u32
     }
 
-    /// Runs the simulation for `seconds`. `clients` maps the seconds elapsed in this call to the demand.
+    /// Runs the simulation for `seconds`. `clients` returns the demand for each second, counted from the
+    /// start of this call.
     fn run_for(&mut self, seconds: u64, clients: impl Fn(u64) -> u32) {
         for second in 0..seconds {
             self.now += 1;
@@ -66,7 +67,7 @@ impl Room {
             self.waited += u64::from(clients - connected);
             let load = |at: u32| {
                 let connections = || (connected + at) / serving;
-                (self.silent..serving).contains(&at).then(|| Load {
+                (self.unreported_nodes..serving).contains(&at).then(|| Load {
                     connections: connections(),
                     is_overrun: connected < clients,
                     ..Load::default()
@@ -86,7 +87,7 @@ impl Room {
 const HOUR: u64 = 3_600;
 
 #[test]
-fn a_load_at_rest_gets_few_spare_places_and_no_further_changes() {
+fn a_constant_load_gets_little_headroom_and_a_stable_replica_count() {
     let mut room = Room::new(10_000, 0.1, 0);
     assert_eq!(room.size(), 125);
     room.run_for(6 * HOUR, |_| 10_000);
@@ -107,7 +108,7 @@ fn after_a_restart_the_room_keeps_its_nodes_for_a_while() {
 }
 
 #[test]
-fn an_unwell_room_does_not_shrink() {
+fn an_unhealthy_room_does_not_scale_down() {
     let mut room = Room::new(1_000, 0.1, 0);
     room.run_for(HOUR, |_| 1_000);
     let size = room.size();
@@ -120,7 +121,7 @@ fn an_unwell_room_does_not_shrink() {
 }
 
 #[test]
-fn a_steady_rise_is_foreseen_for_the_time_that_nodes_really_need() {
+fn the_forecast_horizon_follows_the_measured_start_time() {
     for (start, seconds) in [(20, "in 19 s"), (300, "in 299 s")] {
         let mut room = Room { start_secs: start, ..Room::new(2_000, 0.1, 0) };
         room.run_for(HOUR, |second| 2_000 + 2 * second as u32);
@@ -133,7 +134,7 @@ fn a_steady_rise_is_foreseen_for_the_time_that_nodes_really_need() {
 }
 
 #[test]
-fn a_stricter_objective_buys_less_waiting() {
+fn a_stricter_objective_reduces_waiting() {
     let bursts =
         |second: u64| if second % 1_800 < 200 { 3_000 + 400 * (second / 1_800 % 4) as u32 } else { 3_000 };
     let waiting_percent = |objective| {
@@ -146,19 +147,19 @@ fn a_stricter_objective_buys_less_waiting() {
 }
 
 #[test]
-fn a_full_room_grows_until_all_have_a_place() {
+fn a_full_room_scales_up_until_all_clients_are_connected() {
     let mut room = Room::new(500, 0.1, 0);
     room.run_for(HOUR, |_| 500);
     room.changes.clear();
     room.run_for(400, |_| 3_000);
-    assert!(room.changes[0].reason.contains("more clients want to connect"), "{:?}", room.changes[0]);
+    assert!(room.changes[0].reason.contains("is rejecting clients"), "{:?}", room.changes[0]);
     room.waited = 0;
     room.run_for(2 * HOUR, |_| 3_000);
     assert!(room.waited == 0 && room.size() <= 63, "{} waited, {} nodes", room.waited, room.size());
 }
 
 #[test]
-fn a_huge_burst_gets_its_places_in_three_steps_and_is_not_paid_for_long() {
+fn a_huge_burst_is_absorbed_in_three_scale_ups_and_its_nodes_are_soon_released() {
     let mut room = Room::new(50, 0.1, 0);
     room.run_for(HOUR, |_| 50);
     room.run_for(290, |_| 2_200);
@@ -170,7 +171,7 @@ fn a_huge_burst_gets_its_places_in_three_steps_and_is_not_paid_for_long() {
 }
 
 #[test]
-fn places_for_the_loss_of_a_node_are_kept_where_the_room_asks() {
+fn node_failures_reserves_capacity_for_a_lost_node() {
     for (node_failures, has_waiting) in [(0, true), (1, false)] {
         let mut room = Room::new(330, 1.0, node_failures);
         room.run_for(2 * HOUR, |_| 330);
@@ -182,7 +183,7 @@ fn places_for_the_loss_of_a_node_are_kept_where_the_room_asks() {
 }
 
 #[test]
-fn bounds_and_targets_hold_too() {
+fn bounds_and_targets_apply_alongside_the_objective() {
     let mut room = Room::new(1_000, 0.1, 0);
     room.policy.targets.connections = Some(50);
     room.run_for(HOUR, |_| 1_000);
@@ -194,21 +195,21 @@ fn bounds_and_targets_hold_too() {
 
 #[test]
 fn nodes_that_report_late_or_are_silent_for_a_while_do_not_grow_the_room() {
-    for (before, silent) in [(0, 13), (0, 7), (60, 13), (60, 7)] {
+    for (before, unreported_nodes) in [(0, 13), (0, 7), (60, 13), (60, 7)] {
         let mut room = Room::new(1_000, 0.1, 0);
         room.run_for(before, |_| 1_000);
-        room.silent = silent;
+        room.unreported_nodes = unreported_nodes;
         room.run_for(8, |_| 1_000);
-        room.silent = 0;
+        room.unreported_nodes = 0;
         room.run_for(HOUR, |_| 1_000);
         assert!(room.changes.iter().all(|change| change.replicas <= 14), "{before} s: {:?}", room.changes);
     }
 }
 
 #[test]
-fn nodes_that_got_more_places_are_trusted_with_them() {
-    let crowded = |places| {
-        let mut room = Room { memory_capacity: places, ..Room::new(100, 1.0, 0) };
+fn an_increased_node_capacity_is_used() {
+    let crowded = |memory_capacity| {
+        let mut room = Room { memory_capacity, ..Room::new(100, 1.0, 0) };
         room.run_for(HOUR, |_| 2_000);
         room.memory_capacity = u32::MAX;
         room
@@ -224,7 +225,7 @@ fn nodes_that_got_more_places_are_trusted_with_them() {
 }
 
 #[test]
-fn a_latency_limit_that_is_kept_changes_nothing() {
+fn a_delay_limit_that_is_never_exceeded_has_no_effect() {
     let changes = |max_delay_ms| {
         let mut room = Room::new(5_000, 0.1, 0);
         room.policy.max_delay_ms = max_delay_ms;

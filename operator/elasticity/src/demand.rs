@@ -11,11 +11,11 @@ use crate::RandomStream;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Curve {
     pub start: u32,
-    /// Duration of each stage, and the number of clients at its end.
+    /// The stages of the curve, as `(duration, client count at the end of the stage)`.
     pub stages: Vec<(Duration, u32)>,
 }
 
-/// The client demand of a run, with one sample at the end of each second.
+/// The number of clients that want to be connected during a run, sampled at the end of each second.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Demand {
     /// Number of clients at the start of the run.
@@ -44,8 +44,9 @@ impl Curve {
         jumps.last().map_or(self.start, |(_, target)| *target)
     }
 
-    /// Returns the curve's value at the end of each second. A jump (a stage of zero duration) on a second
-    /// boundary takes effect in the following second.
+    /// Returns the curve's value at the end of each second.
+    ///
+    /// A stage of zero duration that falls on a second boundary takes effect in the following second.
     fn each_second(&self) -> impl Iterator<Item = f64> {
         let mut stages = self.stages.iter().peekable();
         let (mut from, mut begin) = (f64::from(self.start), Duration::ZERO);
@@ -68,42 +69,42 @@ impl Demand {
     pub fn exact(curve: &Curve) -> Self {
         let first = curve.initial_clients();
         let mut before = first;
-        let crowd = |clients: f64| {
+        let to_sample = |clients: f64| {
             let clients = clients.round() as u32;
             DemandSample {
                 clients,
                 departures: std::mem::replace(&mut before, clients).saturating_sub(clients),
             }
         };
-        Self { initial_clients: first, seconds: curve.each_second().map(crowd).collect() }
+        Self { initial_clients: first, seconds: curve.each_second().map(to_sample).collect() }
     }
 
     /// Creates random demand whose client count is Poisson-distributed around `curve`.
     ///
-    /// Clients arrive as a Poisson process, and session lengths are exponentially distributed with mean
-    /// `stay`. Sessions are shortened where the curve falls faster than they would end.
-    pub fn random_sessions(curve: &Curve, stay: Duration, seed: u64) -> Self {
+    /// Clients arrive as a Poisson process. Session lengths are exponentially distributed with mean
+    /// `mean_session`, but are shortened where the curve falls faster than sessions end.
+    pub fn random_sessions(curve: &Curve, mean_session: Duration, seed: u64) -> Self {
         let mut rng = RandomStream::Sessions.generator(seed);
         let arrivals = |mean: f64, rng: &mut _| Poisson::new(mean).map_or(0, |of| of.sample(rng) as u32);
-        let leave_probability = -(-1.0 / stay.as_secs_f64()).exp_m1();
+        let leave_probability = -(-1.0 / mean_session.as_secs_f64()).exp_m1();
         let mut mean = f64::from(curve.initial_clients());
         let first = arrivals(mean, &mut rng);
         let mut clients = first;
-        let crowd = |next: f64| {
+        let to_sample = |next: f64| {
             let leave_probability =
                 if next < mean { leave_probability.max(1.0 - next / mean) } else { leave_probability };
-            let left =
+            let departures =
                 Binomial::new(clients.into(), leave_probability).map_or(0, |of| of.sample(&mut rng) as u32);
-            clients =
-                (clients - left).saturating_add(arrivals(next - mean * (1.0 - leave_probability), &mut rng));
+            clients = (clients - departures)
+                .saturating_add(arrivals(next - mean * (1.0 - leave_probability), &mut rng));
             mean = next;
-            DemandSample { clients, departures: left }
+            DemandSample { clients, departures }
         };
-        Self { initial_clients: first, seconds: curve.each_second().map(crowd).collect() }
+        Self { initial_clients: first, seconds: curve.each_second().map(to_sample).collect() }
     }
 
     pub fn peak_clients(&self) -> u32 {
-        self.seconds.iter().map(|crowd| crowd.clients).fold(self.initial_clients, u32::max)
+        self.seconds.iter().map(|sample| sample.clients).fold(self.initial_clients, u32::max)
     }
 }
 
@@ -117,11 +118,11 @@ pub(crate) mod tests {
     }
 
     fn clients(demand: &Demand) -> Vec<u32> {
-        demand.seconds.iter().map(|crowd| crowd.clients).collect()
+        demand.seconds.iter().map(|sample| sample.clients).collect()
     }
 
     #[test]
-    fn every_target_is_reached_also_the_last() {
+    fn exact_demand_reaches_the_target_of_every_stage() {
         let demand = Demand::exact(&curve(10, &[(2, 30), (0, 100), (1, 100), (2, 0)]));
         assert_eq!((demand.initial_clients, clients(&demand)), (10, vec![20, 30, 100, 50, 0]));
         assert_eq!(demand.seconds[3].departures, 50);
@@ -129,21 +130,21 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn visits_scatter_around_the_curve_and_last_as_long_as_they_should() {
+    fn random_sessions_have_the_expected_mean_variance_and_length() {
         let day = curve(400, &[(86_400, 400)]);
         let demand = Demand::random_sessions(&day, Duration::from_secs(60), 1);
-        let all = || demand.seconds.iter().map(|crowd| f64::from(crowd.clients));
+        let all = || demand.seconds.iter().map(|sample| f64::from(sample.clients));
         let mean = all().sum::<f64>() / 86_400.0;
         let variance = all().map(|clients| (clients - mean).powi(2)).sum::<f64>() / 86_400.0;
         assert!((mean - 400.0).abs() < 3.0 && (variance - 400.0).abs() < 60.0, "{mean}, {variance}");
-        let visits: f64 = demand.seconds.iter().map(|crowd| f64::from(crowd.departures)).sum();
-        assert!((all().sum::<f64>() / visits - 60.0).abs() < 1.0);
+        let sessions: f64 = demand.seconds.iter().map(|sample| f64::from(sample.departures)).sum();
+        assert!((all().sum::<f64>() / sessions - 60.0).abs() < 1.0);
         assert_eq!(demand, Demand::random_sessions(&day, Duration::from_secs(60), 1));
         assert_ne!(demand, Demand::random_sessions(&day, Duration::from_secs(60), 2));
     }
 
     #[test]
-    fn visits_follow_a_curve_that_falls_faster_than_they_end() {
+    fn random_sessions_follow_a_steeply_falling_curve() {
         let demand =
             Demand::random_sessions(&curve(10_000, &[(10, 1_000), (5, 0)]), Duration::from_secs(3_600), 1);
         assert!(demand.seconds[9].clients.abs_diff(1_000) < 130, "{:?}", clients(&demand));

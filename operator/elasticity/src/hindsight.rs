@@ -14,16 +14,15 @@ pub struct Hindsight {
 impl Hindsight {
     /// Computes the ideal replica count for each second of `demand`.
     ///
-    /// `capacity` is the number of clients per node, `lead` is a node's start time, and `min` is the minimum
-    /// replica count.
-    pub fn new(demand: &Demand, capacity: u32, lead: Duration, min: u32) -> Self {
-        let lead = lead.as_secs_f64().ceil() as usize;
+    /// `capacity` is the number of clients per node, and `lead_time` is how long a node takes to start.
+    pub fn new(demand: &Demand, capacity: u32, lead_time: Duration, min_replicas: u32) -> Self {
+        let lead = lead_time.as_secs_f64().ceil() as usize;
         // Sliding-window maximum over the next `lead` seconds, using a monotonic deque of
         // `(second, needed nodes)` with the maximum at the front.
         let mut coming: VecDeque<(usize, u32)> = VecDeque::new();
         let mut replicas = vec![0; demand.seconds.len()];
-        for (at, crowd) in demand.seconds.iter().enumerate().rev() {
-            let needed = crowd.clients.div_ceil(capacity).max(min);
+        for (at, sample) in demand.seconds.iter().enumerate().rev() {
+            let needed = sample.clients.div_ceil(capacity).max(min_replicas);
             while coming.pop_back_if(|(_, later)| *later <= needed).is_some() {}
             coming.push_back((at, needed));
             coming.pop_front_if(|(later, _)| *later - at > lead);
@@ -49,7 +48,7 @@ mod tests {
     use crate::demand::tests::curve;
 
     #[test]
-    fn nodes_start_just_in_time_and_end_at_once() {
+    fn nodes_start_just_in_time_and_stop_immediately() {
         let demand = Demand::exact(&curve(0, &[(4, 0), (0, 25), (2, 25), (0, 11), (2, 11)]));
         let plan = Hindsight::new(&demand, 10, Duration::from_secs(2), 1);
         assert_eq!(plan.replicas, [1, 1, 3, 3, 3, 3, 2, 2]);

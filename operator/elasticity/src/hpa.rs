@@ -48,8 +48,7 @@ pub struct Pods {
 pub struct Hpa {
     settings: Settings,
     next_sync: Duration,
-    /// The time and the recommended replica count of each recent sync, oldest first. Empty only before the
-    /// first sync.
+    /// Recent recommendations as `(time, replicas)`, oldest first. Empty only before the first sync.
     recommendations: VecDeque<(Duration, u32)>,
     scale_events: ScaleEvents,
 }
@@ -65,8 +64,9 @@ impl Hpa {
         }
     }
 
-    /// Runs a sync if one is due, and returns the desired replica count. Between syncs, returns
-    /// `pods.replicas` unchanged.
+    /// Returns the desired replica count, and recomputes it if the HPA's sync period has elapsed.
+    ///
+    /// Between syncs, returns `pods.replicas` unchanged.
     #[inline]
     pub fn decide(&mut self, pods: Pods, now: Duration) -> u32 {
         if now < self.next_sync {
@@ -128,8 +128,9 @@ impl Hpa {
     }
 }
 
-/// Returns whether `at` is less than `window` before `now`. The bound is exclusive because real syncs are
-/// usually slightly more than one period apart.
+/// Returns whether the time `at` lies within the last `window` before `now`.
+///
+/// The bound is exclusive, because the syncs of a real HPA are usually slightly more than one period apart.
 fn is_recent(at: Duration, window: Duration, now: Duration) -> bool {
     now.saturating_sub(at) < window
 }

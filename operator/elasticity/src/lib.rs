@@ -21,8 +21,9 @@ pub mod statistics;
 
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
-/// Identifies an independent stream of random numbers. With separate streams, an experiment arm that starts
-/// more nodes still sees the same client arrivals.
+/// Identifies an independent stream of random numbers.
+///
+/// Separate streams keep runs comparable: a run that starts more nodes still sees the same client arrivals.
 #[derive(Clone, Copy, Debug)]
 pub enum RandomStream {
     Sessions,

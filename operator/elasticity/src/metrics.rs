@@ -4,63 +4,74 @@ use serde::{Deserialize, Serialize};
 
 use crate::sample::{Node, Totals};
 
-/// Value of Jain's fairness index below which the distribution of clients across nodes counts as imbalanced.
+/// Minimum value of Jain's fairness index at which clients count as evenly distributed across nodes.
 const MIN_FAIRNESS: f64 = 0.95;
-/// Time in seconds that clients need to connect to a new node and send the messages that they queued while
-/// waiting.
+/// Time, in seconds, for clients to connect to a new node and send their queued messages.
 const NEW_NODE_SETTLING_SECS: f64 = 2.5;
 
-/// Metrics on how well an experiment arm met the service level objective (SLO).
+/// Metrics on how well a run met its service level objective (SLO).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SloSummary {
     /// Percentage of time in which the SLO was missed.
     pub missed_percent: f64,
     /// Highest connection count of any node while the SLO was met.
+    #[serde(rename = "keptWith")]
     pub kept_with: u32,
-    /// Percentage of the time with enough nodes in which message latency still exceeded the SLO.
+    /// Percentage of time in which message latency exceeded the SLO although enough nodes were serving.
     ///
-    /// A high value means that a node cannot serve as many clients as it accepts, so the number of nodes
-    /// really needed is unknown. The first seconds after a node is added are excluded, and clients that are
-    /// still connecting do not count as a miss.
+    /// Only time with enough nodes is counted, excluding the first seconds after a node is added. Clients
+    /// that are still connecting do not count as a miss.
+    ///
+    /// A high value means that a node accepts more clients than it can serve. The number of nodes really
+    /// needed is then unknown.
     pub missed_with_enough_nodes_percent: f64,
 }
 
-/// The quality and cost metrics of one run of an experiment arm.
+/// The quality and cost metrics of one experiment run.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Summary {
     /// Percentage of total client time spent waiting for a connection.
     pub waiting_percent: f64,
-    /// Percentage of time with fewer serving nodes than needed (SPEC's under-provisioning timeshare, τU).
+    /// Percentage of time in which fewer nodes were serving than needed.
+    ///
+    /// SPEC's elasticity metrics call this the under-provisioning timeshare, τU.
     pub under_percent: f64,
-    /// Percentage of time with more serving nodes than needed (SPEC's over-provisioning timeshare, τO).
+    /// Percentage of time in which more nodes were serving than needed.
+    ///
+    /// SPEC's elasticity metrics call this the over-provisioning timeshare, τO.
     pub over_percent: f64,
     /// Longest continuous period of under-provisioning, in seconds.
     pub longest_under_seconds: f64,
-    /// Average shortfall of nodes, as a percentage of the needed nodes (SPEC's under-provisioning accuracy,
-    /// θU).
+    /// Average shortfall of nodes, as a percentage of the needed nodes.
+    ///
+    /// SPEC's elasticity metrics call this the under-provisioning accuracy, θU.
     pub missing_percent: f64,
     /// Average surplus of nodes, as a percentage of the serving nodes.
     pub spare_percent: f64,
-    /// Average surplus of nodes, as a percentage of the needed nodes (SPEC's over-provisioning accuracy, θO).
-    /// `None` in older result files.
+    /// Average surplus of nodes, as a percentage of the needed nodes. `None` in older result files.
+    ///
+    /// SPEC's elasticity metrics call this the over-provisioning accuracy, θO.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub excess_percent: Option<f64>,
     /// Number of times that the desired replica count changed. `None` in older result files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scaling_actions: Option<u32>,
-    /// Node minutes used, as a multiple of the node minutes of an ideal autoscaler that knows future demand.
+    /// Ratio of the node minutes used to those of an ideal autoscaler that knows future demand.
+    ///
     /// `None` if that baseline is unavailable, as in older result files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cost_multiple: Option<f64>,
     pub node_minutes: f64,
-    /// Average number of reconnects per client and hour, including reconnects caused by rebalancing.
+    /// Average number of reconnects per client per hour, including reconnects caused by rebalancing.
     pub reconnects_per_client_hour: f64,
-    /// Median of the per-second 99th percentiles of acknowledgement latency, in milliseconds.
+    /// Typical p99 latency of message acknowledgements, in milliseconds: the median of the per-second p99
+    /// values.
     pub p99_ms: f64,
-    /// Longest continuous period of load imbalance, in seconds. The serving nodes count as imbalanced while
-    /// Jain's fairness index of their client counts is below 0.95.
+    /// Longest continuous period of load imbalance, in seconds.
+    ///
+    /// The load counts as imbalanced while Jain's fairness index of the nodes' client counts is below 0.95.
     #[serde(default)]
     pub longest_uneven_seconds: f64,
     /// SLO metrics, or `None` if the experiment defines no SLO.
@@ -75,7 +86,8 @@ pub struct MetricsConfig {
     pub capacity: u32,
     pub has_slo: bool,
     pub acknowledged_within_ms: Option<u32>,
-    /// Mean node count of an ideal autoscaler that knows future demand, used as the cost baseline.
+    /// Mean node count of an ideal autoscaler that knows future demand. It is the baseline for the cost
+    /// metric.
     pub hindsight_nodes: Option<f64>,
 }
 
@@ -104,8 +116,7 @@ pub(crate) struct MetricsAccumulator {
     slow_provisioned_seconds: f64,
 }
 
-/// Tracks how long a condition was true, in seconds: in total, in the current streak, and in the longest
-/// streak.
+/// Tracks the total, current and longest duration for which a condition was true, in seconds.
 #[derive(Clone, Copy, Debug, Default)]
 struct ConditionTimer {
     total: f64,
@@ -262,7 +273,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn excess_is_measured_against_the_need() {
+    fn excess_is_relative_to_the_needed_nodes() {
         for (nodes, spare, excess) in [(10, 90.0, 900.0), (20, 95.0, 1_900.0)] {
             let summary = summary(config_with_capacity(100), &[totals(1.0, 100, 100, nodes)]);
             assert_eq!((summary.spare_percent, summary.excess_percent), (spare, Some(excess)));
@@ -270,7 +281,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn nodes_are_uneven_until_a_new_one_has_its_share() {
+    fn load_is_imbalanced_until_a_new_node_has_its_share_of_clients() {
         let mut sums = MetricsAccumulator::default();
         for (seconds, [first, second, third], serves) in [
             (1.0, [30, 30, 0], false),
@@ -286,7 +297,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn objective_is_missed_by_slow_messages_and_by_waiting_clients() {
+    fn slow_messages_and_waiting_clients_miss_the_slo() {
         let slow = Totals { p99_ms: 150.0, ..totals(4.0, 30, 30, 3) };
         let expected = SloSummary {
             missed_percent: 100.0 * 3.0 / 8.0,
@@ -301,7 +312,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn clients_that_enter_a_new_node_do_not_make_it_slow() {
+    fn latency_right_after_a_scale_up_does_not_count_as_a_miss_with_enough_nodes() {
         let late = |seconds, connected| Totals { p99_ms: 900.0, ..totals(seconds, 60, connected, 2) };
         let samples = [
             totals(1.0, 60, 40, 1),

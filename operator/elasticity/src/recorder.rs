@@ -10,7 +10,7 @@ use crate::{
     sample::{Node, Sample, Totals},
 };
 
-/// Maximum number of nodes for which a sample includes per-node connection counts.
+/// Maximum number of nodes in a sample. In a larger room, samples omit the per-node connection counts.
 const MAX_SHOWN_NODES: usize = 20;
 /// Maximum number of node start times recorded per run.
 const MAX_STARTS: usize = 100;
@@ -18,7 +18,7 @@ const MAX_STARTS: usize = 100;
 /// The name and connection count of each node.
 type Connections = Vec<(Arc<str>, u32)>;
 
-/// Downsampling intervals, in seconds, for a recording's `samples` and `rows`. One sample is kept per
+/// Downsampling intervals, in seconds, for the two time series of a [`Recording`]. One sample is kept per
 /// interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Intervals {
@@ -30,9 +30,9 @@ pub struct Intervals {
 pub struct Recording {
     pub summary: Summary,
     pub samples: Vec<Sample>,
-    /// Room-wide totals at a finer resolution than `samples`, without per-node data.
+    /// Time series of room-wide totals. It has a finer resolution than `samples`, but no per-node data.
     pub rows: Vec<Totals>,
-    /// Measured time, in seconds, from each scale-up until the new nodes were serving.
+    /// Duration of each scale-up, in seconds, from the request until the new nodes were serving.
     pub starts: Vec<f64>,
 }
 
@@ -48,9 +48,9 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    pub fn new(yardstick: MetricsConfig, intervals: Intervals) -> Self {
-        let (sums, samples, rows, starts) = Default::default();
-        Self { config: yardstick, intervals, sample_count: 0, metrics: sums, samples, rows, starts }
+    pub fn new(config: MetricsConfig, intervals: Intervals) -> Self {
+        let (metrics, samples, rows, starts) = Default::default();
+        Self { config, intervals, sample_count: 0, metrics, samples, rows, starts }
     }
 
     /// Records the sample for one second. `replicas` is the room's desired replica count.
@@ -87,8 +87,7 @@ impl Recorder {
 #[derive(Clone, Debug, Default)]
 pub struct StartTimeTracker {
     last: Option<Totals>,
-    /// Scale-ups that have not completed yet, each as the requested replica count and the request time in
-    /// seconds.
+    /// Scale-ups that have not completed yet, as `(requested replicas, request time in seconds)`.
     pending_scale_ups: VecDeque<(u32, f64)>,
     pub measured: Vec<f64>,
 }
@@ -114,9 +113,9 @@ mod tests {
     use crate::metrics::tests::totals;
 
     #[test]
-    fn a_short_crowd_is_in_the_samples_of_a_day() {
-        let yardstick = MetricsConfig { capacity: 100, ..MetricsConfig::default() };
-        let mut recorder = Recorder::new(yardstick, Intervals { samples: 87, rows: 1 });
+    fn downsampling_preserves_a_short_spike() {
+        let config = MetricsConfig { capacity: 100, ..MetricsConfig::default() };
+        let mut recorder = Recorder::new(config, Intervals { samples: 87, rows: 1 });
         for second in 1..=86_400 {
             let clients = if second == 40_000 { 900 } else { 50 };
             recorder.record(totals(second.into(), clients, clients.min(100), 1), &[], 1);
@@ -127,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_lasts_from_the_decision_until_the_node_serves() {
+    fn start_time_is_measured_from_the_decision_until_the_node_serves() {
         let mut starts = StartTimeTracker::default();
         for (second, (serving, running)) in (1..).zip([(1, 1), (1, 2), (1, 3), (2, 3), (2, 2), (3, 3)]) {
             starts.record(&Totals { running, ..totals(second.into(), 0, 0, serving) });
@@ -135,7 +134,7 @@ mod tests {
         assert_eq!(
             starts.measured,
             [3.0, 1.0],
-            "the third node was ended before it served, and started again"
+            "the third node was stopped before it served, and started again"
         );
     }
 }

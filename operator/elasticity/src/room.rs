@@ -11,12 +11,14 @@ use crate::{sample::Node, saturating_u32};
 const ATTEMPTS_PER_SECOND: usize = 5;
 /// Number of seconds for which a node keeps reporting that it has rejected a client.
 const OVERRUN_REPORT_SECS: u64 = 3;
-/// Divisor for the extra connection slots that a full node offers to clients that resume a session:
-/// `capacity / 10`, rounded up.
+/// Divisor that gives the number of extra connection slots reserved for reconnecting clients. A node has
+/// `ceil(capacity / 10)` such slots.
 const RESUME_RESERVE_DIVISOR: u32 = 10;
-/// Divisor for the margin within which a node counts as nearly full: at most `capacity / 10` slots are free.
+/// Divisor that defines when a node is nearly full: at most `capacity / 10` connection slots are free.
+///
 /// Only a nearly full node reports that it is rejecting clients.
 const NEARLY_FULL_MARGIN_DIVISOR: u32 = 10;
+/// A simulated room: its chat nodes, its clients and the load balancer between them.
 pub(crate) struct Room {
     capacity: u32,
     /// The room's chat nodes, oldest first.
@@ -49,7 +51,7 @@ struct NodeState {
 }
 
 impl Room {
-    pub(crate) fn new(capacity: u32, nodes: u32, chance: Xoshiro256PlusPlus) -> Self {
+    pub(crate) fn new(capacity: u32, nodes: u32, rng: Xoshiro256PlusPlus) -> Self {
         let mut room = Self {
             capacity,
             nodes: Vec::new(),
@@ -62,7 +64,7 @@ impl Room {
             connected: 0,
             reconnects: 0,
             now: 0,
-            rng: chance,
+            rng,
         };
         (0..nodes).for_each(|_| room.start_node(0));
         room
@@ -83,15 +85,19 @@ impl Room {
         self.states.push(NodeState { serves_at: self.now.saturating_add(seconds), ..NodeState::default() });
     }
 
-    /// Stops one node: the newest if `is_newest_first` is true. Otherwise, stops the starting node that would
-    /// serve last or, if all nodes serve, the node with the fewest clients.
-    pub(crate) fn stop_node(&mut self, is_newest_first: bool) {
-        let worth = |at: &usize| {
+    /// Stops one node, as a scale-down would.
+    ///
+    /// If `stop_newest` is true, the newest node is stopped. Otherwise, the node is chosen in this order:
+    ///
+    /// 1. the starting node that is furthest from being ready
+    /// 2. the serving node with the fewest clients
+    pub(crate) fn stop_node(&mut self, stop_newest: bool) {
+        let keep_priority = |at: &usize| {
             let node = &self.nodes[*at];
             (node.serves, node.connections, std::cmp::Reverse(self.states[*at].serves_at))
         };
         let all = 0..self.nodes.len();
-        if let Some(at) = if is_newest_first { all.last() } else { all.min_by_key(worth) } {
+        if let Some(at) = if stop_newest { all.last() } else { all.min_by_key(keep_priority) } {
             self.remove(at);
         }
     }
@@ -114,7 +120,7 @@ impl Room {
         self.reconnects += u64::from(clients);
     }
 
-    /// Drops `percent` percent of the connections. The affected clients then reconnect.
+    /// Drops the given percentage of connections. The affected clients then reconnect.
     pub(crate) fn reconnect(&mut self, percent: u32) {
         let clients = (u64::from(self.connected) * u64::from(percent)).div_ceil(100) as u32;
         self.remove_connections(clients);
@@ -126,8 +132,8 @@ impl Room {
         self.waiting_new += clients;
     }
 
-    /// Removes `clients` clients from the room. Connected and waiting clients are equally likely to be
-    /// removed.
+    /// Removes the given number of clients from the room. Connected and waiting clients are equally likely to
+    /// be removed.
     pub(crate) fn remove_clients(&mut self, mut clients: u32) {
         let mut all = u64::from(self.clients());
         for waiting in [&mut self.waiting_new, &mut self.waiting_returning] {
@@ -142,26 +148,28 @@ impl Room {
         self.remove_connections(clients);
     }
 
-    /// Removes `clients` connections from the nodes in proportion to their load, by systematic sampling with
-    /// a random offset.
-    fn remove_connections(&mut self, clients: u32) {
-        if clients == 0 {
+    /// Removes `count` connections, spread over the nodes in proportion to their load.
+    ///
+    /// Fractions are rounded by systematic sampling with a random offset.
+    fn remove_connections(&mut self, count: u32) {
+        if count == 0 {
             return;
         }
         let all = u64::from(self.connected);
         let mut rest = self.rng.random_range(0..all);
         for node in &mut self.nodes {
-            rest += u64::from(node.connections) * u64::from(clients);
+            rest += u64::from(node.connections) * u64::from(count);
             if rest >= all {
                 node.connections -= (rest / all) as u32;
                 rest %= all;
             }
         }
-        self.connected -= clients;
+        self.connected -= count;
     }
 
-    /// Advances the simulation by one second, in which clients are rebalanced and connect. A node that
-    /// becomes ready in this second receives clients from the next second on.
+    /// Advances the simulation by one second: rebalances clients, then connects waiting clients.
+    ///
+    /// A node that becomes ready in this second receives clients from the next second on.
     pub(crate) fn advance_one_second(&mut self) {
         for at in 0..self.nodes.len() {
             let state = &mut self.states[at];
@@ -188,15 +196,17 @@ impl Room {
         }
     }
 
-    /// Simulates one connection attempt by each of `clients` clients, and returns how many were admitted.
-    /// Each of the `serving` nodes admits clients until it has `limit` connections.
-    fn attempt_connections(&mut self, clients: u32, limit: u32, serving: u32) -> u32 {
-        if clients == 0 || serving == 0 {
+    /// Lets `clients` waiting clients try once to connect, and returns how many succeeded.
+    ///
+    /// `limit` is the maximum number of connections per node, and `serving_nodes` is the number of nodes that
+    /// accept clients.
+    fn attempt_connections(&mut self, clients: u32, limit: u32, serving_nodes: u32) -> u32 {
+        if clients == 0 || serving_nodes == 0 {
             return 0;
         }
-        let (each, rest) = (clients / serving, clients % serving);
+        let (each, rest) = (clients / serving_nodes, clients % serving_nodes);
         let (mut at, mut visited, mut admitted) = (self.round_robin_cursor, 0, 0);
-        while visited < serving.min(clients) {
+        while visited < serving_nodes.min(clients) {
             at = if at + 1 < self.nodes.len() { at + 1 } else { 0 };
             let node = &mut self.nodes[at];
             if !node.serves {
@@ -218,8 +228,9 @@ impl Room {
         admitted
     }
 
-    /// Overwrites `observation` with the room's state as an autoscaler sees it. Each client is assumed to
-    /// receive `messages_per_second` messages per second.
+    /// Writes the room's current state into `observation`, the autoscaler's input.
+    ///
+    /// Each client is assumed to receive `messages_per_second` messages per second.
     pub(crate) fn observe(&self, messages_per_second: u32, observation: &mut Observation) {
         let nearly_full = self.capacity - self.capacity / NEARLY_FULL_MARGIN_DIVISOR;
         let load = |(node, state): (&Node, &NodeState)| {
@@ -245,11 +256,11 @@ impl Room {
             return;
         }
         let loads = observation.nodes.iter().flatten().map(|load| (load.connections, load.is_overrun));
-        let refusals = Saturation::from_nodes(loads, self.capacity);
+        let saturation = Saturation::from_nodes(loads, self.capacity);
         let has_new_node =
-            refusals != Saturation::NoNodes && self.states.iter().any(|state| is_recent(state.serves_at));
+            saturation != Saturation::NoNodes && self.states.iter().any(|state| is_recent(state.serves_at));
         let clients: Vec<u32> = self.nodes.iter().map(|node| node.connections).collect();
-        let Some(keep) = autoscaler::clients_to_keep(&clients, refusals, has_new_node) else { return };
+        let Some(keep) = autoscaler::clients_to_keep(&clients, saturation, has_new_node) else { return };
         for (clients, state) in clients.into_iter().zip(&mut self.states) {
             state.to_move = clients.saturating_sub(keep);
             state.rate = autoscaler::move_rate(state.to_move, max_rate);

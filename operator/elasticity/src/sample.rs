@@ -52,14 +52,17 @@ impl Totals {
         self.clients.div_ceil(capacity.max(1))
     }
 
-    /// Returns whether this sample is worse than `other`, comparing waiting clients first, then p99 latency,
-    /// then total clients. Downsampling keeps the worst sample of each interval.
+    /// Returns whether this sample shows worse service than `other`.
+    ///
+    /// Compares the number of waiting clients first, then p99 latency, then total clients. Downsampling keeps
+    /// the worst sample of each interval.
     pub fn is_worse_than(&self, other: &Self) -> bool {
         (self.waiting(), self.p99_ms, self.clients) > (other.waiting(), other.p99_ms, other.clients)
     }
 
-    /// Returns whether the SLO was met: 99% of clients were connected, and the p99 latency was at most
-    /// `within_ms`, if set.
+    /// Returns whether this sample meets the SLO.
+    ///
+    /// At least 99% of clients must be connected. If `within_ms` is set, the p99 latency must not exceed it.
     pub fn meets_slo(&self, within_ms: Option<u32>) -> bool {
         !self.is_slower_than(within_ms) && u64::from(self.waiting()) * 100 <= self.clients.into()
     }

@@ -39,12 +39,13 @@ pub struct Scenario<'a> {
     pub rebalance_rate: u32,
     /// Number of messages that each client receives per second.
     pub messages_per_second: u32,
-    /// Whether the room scales down like a StatefulSet (newest node first) rather than like a Deployment
-    /// (least loaded node first).
+    /// Whether the room scales down like a StatefulSet, which stops the newest node first. Otherwise, the
+    /// least loaded node stops first.
     pub is_stateful: bool,
 }
 
-/// An autoscaler callback, which returns the desired replica count for an observation and the simulated time.
+/// An autoscaler callback. It receives an observation and the simulated time, and returns the desired replica
+/// count.
 pub type Decide<'a, E> = dyn FnMut(&Observation, Duration) -> Result<u32, E> + 'a;
 
 /// Simulates `scenario` with the autoscaler `decide`, and returns the recording. Stops at the first error
@@ -78,8 +79,8 @@ fn run(
     let mut observation = Observation { replicas: 0, nodes: Vec::new(), is_healthy: true };
     room.add_clients(scenario.demand.initial_clients);
     room.connect();
-    for DemandSample { clients, departures: left } in &scenario.demand.seconds {
-        room.remove_clients(*left);
+    for DemandSample { clients, departures } in &scenario.demand.seconds {
+        room.remove_clients(*departures);
         room.add_clients(clients - room.clients());
         while let Some((_, fault)) = faults.next_if(|(at, _)| at.as_secs() <= room.now) {
             match fault {

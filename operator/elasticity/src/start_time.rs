@@ -9,8 +9,7 @@ use crate::RandomStream;
 /// The z-score of the 95th percentile of the standard normal distribution.
 const P95_Z_SCORE: f64 = 1.644_853_6;
 
-/// A log-normal distribution of node start times, in which most starts take similarly long and a few take
-/// much longer.
+/// A log-normal distribution of the time that a node takes to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StartTime {
     pub median: Duration,
@@ -40,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_the_median_and_the_percentile() {
+    fn samples_match_the_configured_median_and_p95() {
         let start = StartTime { median: Duration::from_secs(60), p95: Duration::from_secs(180) };
         let mut times: Vec<u64> = start.samples(1).take(10_000).map(|time| time.as_secs()).collect();
         times.sort_unstable();

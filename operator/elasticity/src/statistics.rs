@@ -15,8 +15,9 @@ pub struct Difference {
 }
 
 impl Difference {
-    /// Computes the paired t-interval from the differences between runs that used the same seed. Returns
-    /// `None` if there are fewer than two differences.
+    /// Computes the paired t-interval from the differences between pairs of runs with the same seed.
+    ///
+    /// Returns `None` if there are fewer than two differences.
     pub fn paired(differences: &[f64]) -> Option<Self> {
         let freedom = differences.len().checked_sub(1).filter(|freedom| *freedom > 0)?;
         let (count, degrees) = (differences.len() as f64, freedom as f64);
@@ -72,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn interval_is_that_of_the_median() {
+    fn median_interval_matches_sign_test_tables() {
         let of = |count: u32| median_confidence_interval(&(1..=count).map(f64::from).collect::<Vec<_>>());
         // As in tables of the sign test.
         for (count, least, most) in
@@ -85,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn paired_interval_is_students() {
+    fn paired_interval_matches_the_t_distribution() {
         // The additional hours of sleep in Student's paper of 1908.
         let sleep = Difference::paired(&[1.2, 2.4, 1.3, 1.3, 0.0, 1.0, 1.8, 0.8, 4.6, 1.4]).unwrap();
         assert!((sleep.lower - 0.700).abs() < 0.001 && (sleep.upper - 2.460).abs() < 0.001, "{sleep:?}");

@@ -42,8 +42,7 @@ pub struct Rules {
     /// Stabilization window. The HPA scales only as far as every recommendation within this window allows.
     pub stabilization: Duration,
     pub select: Select,
-    /// Scaling policies for this direction. If empty, the Kubernetes defaults apply, as when a manifest omits
-    /// them.
+    /// Scaling policies for this direction. If empty, the Kubernetes defaults apply.
     pub policies: Vec<StepPolicy>,
     /// Fraction by which the metric may deviate from its target in this direction without triggering scaling.
     pub tolerance: f64,
@@ -84,8 +83,9 @@ impl Behavior {
     }
 }
 
-/// The HPA's own recent scale events, each as a time and a number of replicas. Changes made by other actors
-/// are not included.
+/// The scale-ups and scale-downs that the HPA recently made, as `(time, replicas added or removed)`.
+///
+/// Changes made by other controllers or users are not included.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ScaleEvents {
     added: Vec<(Duration, u32)>,

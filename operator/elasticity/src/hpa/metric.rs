@@ -7,14 +7,15 @@ use super::{Behavior, Pods, Settings, behavior::TOLERANCE};
 /// The type of the HPA's metric source. Both types use an `averageValue` target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Metric {
-    /// An external metric, as KEDA reports it: one total that is divided by the number of replicas.
+    /// An external metric, as KEDA provides. It is a single total, which the HPA divides by the number of
+    /// replicas.
     External,
     /// A per-pod metric, with one value for each ready pod.
     Pods,
 }
 
-/// Returns the replica count that the metric recommends, or `None` if no pod is ready and the metric is
-/// therefore unavailable.
+/// Returns the replica count that the metric calls for. Returns `None` if no pod is ready, because the metric
+/// is then unavailable.
 pub(super) fn recommend(settings: &Settings, pods: Pods) -> Option<u32> {
     // This also applies to the external metric: the operator reports none for a room in which no node has
     // responded.
@@ -49,8 +50,11 @@ fn tolerance_range(behavior: Option<&Behavior>) -> RangeInclusive<f64> {
     1.0 - as_quantity(down)..=1.0 + as_quantity(up)
 }
 
-/// Reproduces the rounding error of converting a Kubernetes `Quantity` to a float. The controller reads 0.7
-/// as `700 * 0.001`, which is slightly larger and changes the decision for a load exactly at the tolerance.
+/// Returns `tolerance` with the rounding error that Kubernetes introduces when it converts a `Quantity` to a
+/// float.
+///
+/// For example, the controller reads 0.7 as `700 * 0.001`, which is slightly larger. This changes the
+/// decision for a load exactly at the tolerance.
 fn as_quantity(tolerance: f64) -> f64 {
     let thousandths = (tolerance * 1000.0).round();
     if thousandths / 1000.0 == tolerance { thousandths * 0.001 } else { tolerance }

@@ -35,7 +35,7 @@ fn parse_rules(text: &str) -> Rules {
             "Max" => Select::Max,
             "Min" => Select::Min,
             "Disabled" => Select::Disabled,
-            other => panic!("{other} is no selectPolicy"),
+            other => panic!("{other} is not a selectPolicy"),
         },
         tolerance: words[2].parse().unwrap(),
         policies: words[3..].iter().copied().map(parse_policy).collect(),
@@ -48,7 +48,7 @@ fn parse_hpa(line: &str) -> Hpa {
     let metric = match fields[0] {
         "External" => Metric::External,
         "Pods" => Metric::Pods,
-        other => panic!("{other} is no metric"),
+        other => panic!("{other} is not a metric type"),
     };
     let behavior = match fields[4..] {
         ["none"] => None,
@@ -85,59 +85,59 @@ fn replay(recording: &str) -> usize {
 }
 
 #[test]
-fn it_treats_pending_pods_as_a_real_one() {
+fn matches_a_real_hpa_with_pending_pods() {
     assert_eq!(replay(include_str!("recordings/pending.csv")), 88);
 }
 
 #[test]
-fn it_decides_as_a_real_one_while_no_pod_is_ready() {
+fn matches_a_real_hpa_while_no_pod_is_ready() {
     assert_eq!(replay(include_str!("recordings/no-ready-pod.csv")), 28);
 }
 
 #[test]
-fn it_decides_as_a_real_one_without_a_behavior() {
+fn matches_a_real_hpa_without_a_behavior() {
     assert_eq!(replay(include_str!("recordings/without-behavior.csv")), 274);
 }
 
 #[test]
-fn it_decides_as_a_real_one_with_the_default_behavior() {
+fn matches_a_real_hpa_with_the_default_behavior() {
     assert_eq!(replay(include_str!("recordings/default-behavior.csv")), 274);
 }
 
 #[test]
-fn it_stabilizes_as_a_real_one() {
+fn matches_a_real_hpa_with_stabilization_windows() {
     assert_eq!(replay(include_str!("recordings/stabilization.csv")), 166);
 }
 
 #[test]
-fn it_follows_policies_as_a_real_one() {
+fn matches_a_real_hpa_with_scaling_policies() {
     assert_eq!(replay(include_str!("recordings/policies.csv")), 447);
 }
 
 #[test]
-fn it_tolerates_what_a_real_one_does() {
+fn matches_a_real_hpa_with_tolerances() {
     assert_eq!(replay(include_str!("recordings/tolerance.csv")), 190);
 }
 
 #[test]
-fn it_rounds_as_a_real_one() {
+fn matches_a_real_hpa_in_rounding() {
     assert_eq!(replay(include_str!("recordings/rounding.csv")), 92);
 }
 
 #[test]
-fn it_returns_into_its_bounds_as_a_real_one() {
+fn matches_a_real_hpa_outside_the_replica_bounds() {
     assert_eq!(replay(include_str!("recordings/limits.csv")), 76);
 }
 
 #[test]
-fn it_follows_random_walks_as_a_real_one() {
+fn matches_a_real_hpa_on_random_walks() {
     assert_eq!(replay(include_str!("recordings/random-walks.csv")), 576);
 }
 
 /// Replays a recording of kube-controller-manager 1.37.1 with KEDA 2.21, a sync every 5 s, and a scripted
 /// metric. Each sync line starts with its time in seconds.
 #[test]
-fn it_decides_as_a_real_one_behind_keda() {
+fn matches_a_real_hpa_with_keda() {
     let (settings, syncs) = include_str!("recordings/keda.csv").split_once('\n').unwrap();
     let mut hpa = parse_hpa(settings);
     for line in syncs.lines() {
@@ -160,7 +160,7 @@ fn ready(replicas: u32, connections: u64) -> Pods {
 }
 
 #[test]
-fn it_decides_every_fifteen_seconds_and_limits_its_steps() {
+fn syncs_every_fifteen_seconds_and_limits_the_scale_up_rate() {
     let mut hpa = parse_hpa("External,1,30,100,default");
     assert_eq!(hpa.decide(ready(1, 250), at(14)), 1);
     assert_eq!(hpa.decide(ready(1, 250), at(15)), 3);
@@ -170,7 +170,7 @@ fn it_decides_every_fifteen_seconds_and_limits_its_steps() {
 }
 
 #[test]
-fn small_differences_change_nothing() {
+fn deviations_within_the_tolerance_are_ignored() {
     let decide = |pods| parse_hpa("External,1,30,100,0 Max 0.1,0 Max 0.1").decide(pods, at(15));
     assert_eq!(decide(ready(2, 218)), 2);
     assert_eq!(decide(ready(2, 222)), 3);
@@ -179,7 +179,7 @@ fn small_differences_change_nothing() {
 }
 
 #[test]
-fn it_shrinks_to_the_highest_recommendation_of_its_window() {
+fn scales_down_to_the_highest_recommendation_in_the_window() {
     let mut hpa = parse_hpa("External,1,30,100,0 Max 0.1,60 Max 0.1");
     assert_eq!(hpa.decide(ready(8, 800), at(15)), 8);
     assert_eq!(hpa.decide(ready(8, 400), at(30)), 8);

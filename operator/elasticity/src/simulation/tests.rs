@@ -16,8 +16,8 @@ fn scenario(demand: &Demand, nodes: u32) -> Scenario<'_> {
 }
 
 fn run_with_replicas(scenario: &Scenario<'_>, size: impl Fn(u64) -> u32) -> Recording {
-    let yardstick = MetricsConfig { capacity: scenario.capacity, ..MetricsConfig::default() };
-    let recorder = Recorder::new(yardstick, Intervals { samples: 1, rows: 1 });
+    let config = MetricsConfig { capacity: scenario.capacity, ..MetricsConfig::default() };
+    let recorder = Recorder::new(config, Intervals { samples: 1, rows: 1 });
     run(scenario, recorder, &mut |_, now| Some(size(now.as_secs())))
 }
 
@@ -34,7 +34,7 @@ fn slow_arrivals_spread_over_all_nodes_and_stay_there() {
 }
 
 #[test]
-fn reconnects_of_a_fault_count() {
+fn reconnects_caused_by_a_fault_are_counted() {
     let demand = Demand::exact(&curve(150, &[(60, 150)]));
     let faults = &[(Duration::from_secs(30), Fault::ReconnectPercent(100))];
     let recording = run_with_replicas(&Scenario { faults, ..scenario(&demand, 2) }, |_| 2);
@@ -60,11 +60,15 @@ fn clients_of_a_killed_node_wait_for_its_replacement() {
     let faults = &[(Duration::from_secs(5), Fault::KillNodes(1))];
     let recording = run_with_replicas(&Scenario { faults, ..scenario(&demand, 2) }, |_| 2);
     let waiting: Vec<u32> = recording.rows.iter().map(Totals::waiting).collect();
-    assert_eq!(waiting[4..10], [0, 70, 70, 70, 2, 0], "a full node takes a tenth more of those who return");
+    assert_eq!(
+        waiting[4..10],
+        [0, 70, 70, 70, 2, 0],
+        "a full node has 10% extra slots for reconnecting clients"
+    );
 }
 
 #[test]
-fn no_client_is_lost_or_made_up() {
+fn client_counts_stay_consistent() {
     let demand = Demand::random_sessions(
         &curve(0, &[(300, 900), (300, 50), (300, 2_000)]),
         Duration::from_secs(20),

@@ -48,10 +48,10 @@ struct StoredBackup {
 impl CommandOutput for BackupOutcome {
     fn lines(&self) -> Vec<String> {
         let Some(StoredBackup { name, bytes, not_deleted, .. }) = &self.stored else {
-            return vec![format!("Job {} takes a backup of {}", self.job, self.room)];
+            return vec![format!("Started Job {} to back up ChatRoom {}", self.job, self.room)];
         };
-        let kept = not_deleted.as_ref().map(|why| format!("Expired backups are still there: {why}"));
-        [format!("Backup {name} is stored ({})", size_text(*bytes))].into_iter().chain(kept).collect()
+        let warning = not_deleted.as_ref().map(|why| format!("Expired backups were not deleted: {why}"));
+        [format!("Backup {name} is stored ({})", size_text(*bytes))].into_iter().chain(warning).collect()
     }
 }
 
@@ -59,8 +59,9 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<BackupOu
     let job = manual_job(&current_cron_job(cluster, &options.room).await?);
     let job = cluster.request("create the Job", cluster.api().create(&post_params(), &job)).await?;
     let deadline = job.spec.as_ref().and_then(|spec| spec.active_deadline_seconds);
-    let usual = deadline.map(|seconds| Duration::from_secs(seconds.unsigned_abs()) + DEADLINE_MARGIN);
-    let stored = match options.limit(usual.unwrap_or_default()) {
+    let default_timeout =
+        deadline.map(|seconds| Duration::from_secs(seconds.unsigned_abs()) + DEADLINE_MARGIN);
+    let stored = match options.limit(default_timeout.unwrap_or_default()) {
         Some(limit) => Some(wait_for_backup(cluster, &options.room, &job, limit).await?),
         None => None,
     };
@@ -72,13 +73,14 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<BackupOu
     })
 }
 
-/// Returns the room's backup CronJob. First waits for the operator to apply the latest spec, because users
-/// often take a backup right after correcting the spec.
+/// Returns the room's backup CronJob, after waiting for the operator to apply the latest spec.
+///
+/// The wait matters because users often take a backup right after correcting the spec.
 async fn current_cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
     let mut room = Room::get(cluster, name).await?;
     ensure!(
         room.spec()["backup"].is_object(),
-        "ChatRoom {name} has no place for backups: set spec.backup.to (`kubectl explain chatroom.spec.backup.to`)"
+        "ChatRoom {name} has no backup location: set spec.backup.to (see `kubectl explain chatroom.spec.backup.to`)"
     );
     let observed = wait::until(OBSERVE_TIMEOUT, async || {
         room = Room::get(cluster, name).await?;
@@ -88,7 +90,7 @@ async fn current_cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
     .await;
     let not_applied = match observed {
         Err(error) if !error.is::<TimedOut>() => return Err(error),
-        Err(_) => Some("no operator has seen the latest spec".to_owned()),
+        Err(_) => Some("the operator has not observed the latest spec".to_owned()),
         Ok(()) if room.is_paused() => Some("spec.paused is true".to_owned()),
         Ok(()) => room.true_condition(condition_types::STALLED).map(|stalled| stalled.message.clone()),
     };
@@ -98,21 +100,22 @@ async fn current_cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
     let Some(cron_job) = cluster.get(&names::backup(name)).await?.filter(is_own) else {
         let backed_up = condition_types::find(&room.status.conditions, condition_types::BACKED_UP);
         let why = not_applied.or_else(|| Some(backed_up?.message.clone())).unwrap_or(room.status.message);
-        bail!("the operator has not created CronJob {}, which takes the backups: {why}", names::backup(name));
+        bail!("the operator has not created the backup CronJob {}: {why}", names::backup(name));
     };
     ensure!(
         !room::node_pods(cluster, name).await?.is_empty(),
-        "ChatRoom {name} has no node that could send a backup: {}",
+        "ChatRoom {name} has no node to take a backup from: {}",
         room.status.message
     );
     if let Some(why) = not_applied {
-        output::note(&format!("warning: this backup may use an earlier spec.backup: {why}"));
+        output::note(&format!("warning: this backup may use outdated spec.backup settings: {why}"));
     }
     Ok(cron_job)
 }
 
-/// Builds a Job from the CronJob like `kubectl create job --from`, but with a generated name. The CronJob
-/// owns the Job, so that the operator reports it and Kubernetes cleans it up later.
+/// Builds a Job from the CronJob's template, like `kubectl create job --from` but with a generated name.
+///
+/// The CronJob owns the Job, so the operator reports the Job's result and Kubernetes cleans it up later.
 fn manual_job(cron_job: &CronJob) -> Job {
     let template = cron_job.spec.job_template.clone();
     let mut job = Job { metadata: template.metadata.unwrap_or_default(), spec: template.spec, status: None };
@@ -126,17 +129,19 @@ fn manual_job(cron_job: &CronJob) -> Job {
 
 async fn wait_for_backup(cluster: &Cluster, room: &str, job: &Job, limit: Duration) -> Result<StoredBackup> {
     let name = job.name_any();
-    let goes_on = format!(
-        "Job {name} goes on; {} stops it",
+    let still_active_hint = format!(
+        "Job {name} is still active; to stop it, run {}",
         kubectl_command(&cluster.namespace, &format!("delete job {name}"))
     );
     let run =
         job::wait_for_success(cluster, job, limit).await.map_err(|error| match error.downcast_ref() {
-            Some(JobError { cause, is_retrying: true }) => anyhow!("no backup was taken: {cause}. {goes_on}"),
+            Some(JobError { cause, is_retrying: true }) => {
+                anyhow!("no backup was taken: {cause}. {still_active_hint}")
+            }
             Some(JobError { cause, is_retrying: false }) => {
                 anyhow!("no backup was taken: Job {name}: {cause}")
             }
-            None => error.context(goes_on),
+            None => error.context(still_active_hint),
         })?;
     if let Some(Report::Stored { name, taken_at, bytes, not_deleted, .. }) = run.and_then(|run| run.report())
     {
@@ -147,7 +152,7 @@ async fn wait_for_backup(cluster: &Cluster, room: &str, job: &Job, limit: Durati
     let last = Room::get(cluster, room).await?.status.last_backup.filter(|last| last.job == name);
     let last = last.with_context(|| {
         let list = kubectl_command(&cluster.namespace, &format!("chatroom backups {room}"));
-        format!("Job {name} or its pod was deleted before it had reported a backup: {list} shows whether there is one")
+        format!("Job {name} or its pod was deleted before it reported a result: run {list} to check whether the backup exists")
     })?;
     Ok(StoredBackup {
         name: last.name,

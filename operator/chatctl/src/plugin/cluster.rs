@@ -26,9 +26,9 @@ pub(super) struct Cluster {
 
 /// A failed request to the API server.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot {doing}: {cause}")]
+#[error("cannot {action}: {cause}")]
 pub(super) struct RequestError {
-    doing: String,
+    action: String,
     cause: String,
     /// The HTTP status code, or `None` if the API server did not respond.
     pub(super) code: Option<u16>,
@@ -57,8 +57,9 @@ impl Cluster {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// Awaits a request with the request timeout. `action` describes the request in the error message,
-    /// "cannot {action}: …".
+    /// Awaits a request to the API server, and fails if the request timeout expires.
+    ///
+    /// `action` describes the request for error messages, which have the form "cannot {action}: …".
     pub(super) async fn request<T>(
         &self,
         action: &str,
@@ -66,14 +67,17 @@ impl Cluster {
     ) -> Result<T, RequestError> {
         let limit = if self.request_timeout.is_zero() { Duration::MAX } else { self.request_timeout };
         let (code, cause) = match tokio::time::timeout(limit, request).await {
-            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Ok(response)) => return Ok(response),
             Ok(Err(error)) => self.explain(&error),
             Err(_) => (
                 None,
-                format!("the cluster at {} did not answer within {limit:?} (--request-timeout)", self.server),
+                format!(
+                    "the cluster at {} did not respond within {limit:?} (see --request-timeout)",
+                    self.server
+                ),
             ),
         };
-        Err(RequestError { doing: action.to_owned(), cause, code })
+        Err(RequestError { action: action.to_owned(), cause, code })
     }
 
     pub(super) async fn get<K: Namespaced>(&self, name: &str) -> Result<Option<K>, RequestError> {
@@ -103,11 +107,9 @@ impl Cluster {
             kube::Error::Api(status) => {
                 let message: String = status.message.chars().take(1_000).collect();
                 let cause = match status.code {
-                    401 => format!("the cluster at {server} does not accept your credentials: log in again"),
+                    401 => format!("the cluster at {server} rejected your credentials: log in again"),
                     403 if message.contains(" cannot ") => {
-                        format!(
-                            "you have no permission ({message}). Ask an administrator of the cluster for it"
-                        )
+                        format!("permission denied ({message}). Ask a cluster administrator for access")
                     }
                     _ => message,
                 };
@@ -116,7 +118,7 @@ impl Cluster {
             kube::Error::SerdeError(error) => (
                 Some(200),
                 format!(
-                    "the answer of {server} is not understood ({error}): is this plugin older than the operator?"
+                    "the response from {server} could not be parsed ({error}): this plugin may be older than the operator"
                 ),
             ),
             error => {

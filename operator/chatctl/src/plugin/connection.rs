@@ -15,7 +15,7 @@ use kube::{
 use super::{cluster::Cluster, room, wait};
 
 #[derive(Args)]
-#[command(next_help_heading = "Flags of kubectl")]
+#[command(next_help_heading = "kubectl flags")]
 pub(super) struct Connection {
     /// Namespace of the room. Default: the namespace of the kubeconfig context.
     #[arg(short, long, value_parser = room::parse_dns_label)]
@@ -47,7 +47,7 @@ pub(super) struct Connection {
     /// User or ServiceAccount to impersonate.
     #[arg(long = "as", value_name = "USER")]
     as_user: Option<String>,
-    /// Group to impersonate. Can be given several times.
+    /// Group to impersonate. Can be repeated.
     #[arg(long, value_name = "GROUP", requires = "as_user")]
     as_group: Vec<String>,
     /// UID to impersonate.
@@ -93,13 +93,13 @@ impl Connection {
     /// Reads and merges the kubeconfig files. As in kubectl, a missing file is an error only if it was given
     /// with `--kubeconfig`.
     fn read_kubeconfig(&self) -> Result<Kubeconfig> {
-        let usual = || match env::var_os("KUBECONFIG").filter(|paths| !paths.is_empty()) {
+        let default_files = || match env::var_os("KUBECONFIG").filter(|paths| !paths.is_empty()) {
             Some(paths) => env::split_paths(&paths).collect(),
             None => Vec::from_iter(env::home_dir().map(|home| home.join(".kube/config"))),
         };
         let files = match &self.kubeconfig {
             Some(file) => vec![file.clone()],
-            None => usual().into_iter().filter(|file| file.exists()).collect(),
+            None => default_files().into_iter().filter(|file| file.exists()).collect(),
         };
         files.iter().try_fold(Kubeconfig::default(), |merged, file| {
             Kubeconfig::read_from(file).and_then(|next| merged.merge(next)).map_err(|error| {
@@ -112,8 +112,8 @@ impl Connection {
         })
     }
 
-    /// Builds the client configuration from the selected context, cluster and user, and applies the flags
-    /// that override cluster settings.
+    /// Builds the client configuration from the selected kubeconfig context, cluster and user. Command-line
+    /// flags override the cluster's settings.
     async fn resolve_config(&self, mut kubeconfig: Kubeconfig) -> Result<Config> {
         let given = |name: &Option<String>| name.clone().filter(|name| !name.is_empty());
         let mut context = match given(&self.context).or_else(|| given(&kubeconfig.current_context)) {
@@ -138,12 +138,12 @@ impl Connection {
         };
         let Some(server) = given(&self.server).or_else(|| given(&cluster.server)) else {
             bail!(
-                "no cluster is configured: choose one with --context, --kubeconfig or the variable KUBECONFIG"
+                "no cluster is configured: choose one with --context, --kubeconfig or the KUBECONFIG environment variable"
             );
         };
         let server = with_scheme("https", server);
         let address: Uri =
-            server.parse().with_context(|| format!("{server} is not the address of a server"))?;
+            server.parse().with_context(|| format!("{server} is not a valid API server address"))?;
         cluster.server = Some(server);
         if let Some(file) = given(&self.certificate_authority) {
             cluster.certificate_authority = Some(file);
@@ -160,9 +160,8 @@ impl Connection {
         kubeconfig.current_context = Some(name);
         let mut config = Config::from_custom_kubeconfig(kubeconfig, &options)
             .await
-            .map_err(|error| anyhow!("cannot use the settings for {address}: {error}"))?;
-        config.proxy_url =
-            proxy.map(|url| url.parse()).transpose().context("the proxy's address is invalid")?;
+            .map_err(|error| anyhow!("cannot use the kubeconfig settings for {address}: {error}"))?;
+        config.proxy_url = proxy.map(|url| url.parse()).transpose().context("the proxy URL is invalid")?;
         Ok(config)
     }
 
@@ -192,12 +191,13 @@ impl Connection {
 
 fn find<'a, T>(kind: &str, name: &str, all: &'a [T], name_of: impl Fn(&T) -> &String) -> Result<&'a T> {
     all.iter().find(|found| name_of(found) == name).with_context(|| {
-        format!("the kubeconfig has no {kind} {name}: `kubectl config get-{kind}s` lists those that it has")
+        format!("the kubeconfig has no {kind} {name}: run `kubectl config get-{kind}s` to list the available {kind}s")
     })
 }
 
-/// Returns the proxy that kubectl would use for `server`, according to the environment. Returns `None` for
-/// loopback addresses and for hosts in `NO_PROXY`.
+/// Returns the proxy URL for `server` from `HTTPS_PROXY` or `HTTP_PROXY`, following kubectl's rules.
+///
+/// Returns `None` for loopback addresses and for hosts in `NO_PROXY`.
 fn proxy_from_env(server: &Uri) -> Option<String> {
     let variable = |name: &str| {
         [name.to_owned(), name.to_lowercase()]

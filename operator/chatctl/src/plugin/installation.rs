@@ -13,13 +13,17 @@ pub(super) fn selector() -> String {
     format!("{}={}", names::APP_LABEL, names::OPERATOR)
 }
 
-/// Returns the Deployment of the operator that watches this namespace specifically, or else of the operator
-/// that watches all namespaces.
+/// Returns the Deployment of the operator that manages the current namespace.
+///
+/// An operator that watches this namespace explicitly is preferred over an operator that watches all
+/// namespaces.
 pub(super) async fn find(cluster: &Cluster) -> Result<Option<Deployment>, RequestError> {
     let (everywhere, which) = (Api::<Deployment>::all(cluster.client.clone()), labelled(&selector()));
     let all = match cluster.request("find the operator", everywhere.list(&which)).await {
         Ok(all) => all.items,
-        Err(error) => cluster.list(&which).await.ok().filter(|beside| !beside.is_empty()).ok_or(error)?,
+        Err(error) => {
+            cluster.list(&which).await.ok().filter(|in_namespace| !in_namespace.is_empty()).ok_or(error)?
+        }
     };
     let watched = |operator: &Deployment| env_var(operator, "WATCH_NAMESPACE");
     let is_here = |list: String| list.split(',').any(|name| name.trim() == cluster.namespace);

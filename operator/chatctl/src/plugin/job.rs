@@ -17,14 +17,14 @@ use super::{
     wait::{self, Progress},
 };
 
-/// Number of failed attempts after which the plugin stops waiting. A single attempt may fail merely because
-/// its node stopped.
+/// Number of failed Job attempts after which the plugin stops waiting. One failure is tolerated, because it
+/// may only mean that a node stopped.
 const MAX_FAILED_ATTEMPTS: i32 = 2;
-/// How long a Job may be stuck before the plugin stops waiting. Kubernetes starts a second attempt within
-/// this time.
+/// How long a Job may make no progress before the plugin stops waiting. Kubernetes retries a failed attempt
+/// within this time.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a pod may be unschedulable for lack of capacity. This leaves time for a cluster autoscaler to add
-/// a Kubernetes node.
+/// How long to wait for a pod that is unschedulable for lack of capacity. This gives a cluster autoscaler
+/// time to add a Kubernetes node.
 const UNSCHEDULABLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// Path of the ChatRoom field that error messages refer to.
 const SPEC_FIELD: &str = "spec.backup";
@@ -38,7 +38,8 @@ pub(super) struct JobError {
     pub(super) is_retrying: bool,
 }
 
-/// Waits until the Job, identified by its UID, has succeeded. Returns `None` if the Job was deleted.
+/// Waits until the Job has succeeded, and returns the Job with its pods. Returns `None` if the Job was
+/// deleted.
 pub(super) async fn wait_for_success(
     cluster: &Cluster,
     job: &Job,
@@ -55,7 +56,7 @@ pub(super) async fn wait_for_success(
         }
         if jobs::is_failing(&run.job) {
             let cause =
-                job_problem(&run, SPEC_FIELD, Timestamp::now()).unwrap_or_else(|| "it has failed".into());
+                job_problem(&run, SPEC_FIELD, Timestamp::now()).unwrap_or_else(|| "the Job failed".into());
             bail!(JobError { cause, is_retrying: false });
         }
         let failures: i32 = run.pods.iter().map(failure_count).sum();
@@ -69,12 +70,12 @@ pub(super) async fn wait_for_success(
         };
         if is_running && failures < MAX_FAILED_ATTEMPTS {
             stuck_since = None;
-            return Ok(Progress::Pending(format!("Job {name} is running again")));
+            return Ok(Progress::Pending(format!("Job {name} is running again after a failed attempt")));
         }
         let is_unschedulable = cause.contains("Insufficient") || cause.contains("Too many pods");
-        let patience = if is_unschedulable { UNSCHEDULABLE_TIMEOUT } else { STUCK_TIMEOUT };
+        let stuck_timeout = if is_unschedulable { UNSCHEDULABLE_TIMEOUT } else { STUCK_TIMEOUT };
         if failures >= MAX_FAILED_ATTEMPTS
-            || stuck_since.get_or_insert_with(Instant::now).elapsed() >= patience
+            || stuck_since.get_or_insert_with(Instant::now).elapsed() >= stuck_timeout
         {
             bail!(JobError { cause, is_retrying: true });
         }
@@ -89,8 +90,9 @@ async fn observe(cluster: &Cluster, job: &Job) -> Result<Option<JobRun>> {
     let uid = job.uid().unwrap_or_default();
     let mut pods: Vec<Pod> = cluster.list(&labelled(&format!("{}={uid}", jobs::UID_LABEL))).await?;
     pods.sort_by_key(ResourceExt::creation_timestamp);
-    let refusal = if pods.is_empty() { last_event(cluster, &uid, "FailedCreate").await } else { None };
-    Ok(Some(JobRun { job: job.into(), pods, pod_creation_error: refusal }))
+    let pod_creation_error =
+        if pods.is_empty() { last_event(cluster, &uid, "FailedCreate").await } else { None };
+    Ok(Some(JobRun { job: job.into(), pods, pod_creation_error }))
 }
 
 /// Returns why the Job's latest pod cannot start or has failed, or `None` if there is no known problem.
@@ -108,8 +110,9 @@ async fn diagnose(cluster: &Cluster, mut run: JobRun) -> Option<String> {
     job_problem(&run, SPEC_FIELD, Timestamp::now())
 }
 
-/// Returns the message of an object's latest Event with the given reason. Returns `None` if there is no such
-/// Event or the user may not list Events.
+/// Returns the message of the latest Event with `reason` for the object with `uid`.
+///
+/// Returns `None` if there is no such Event or the user may not list Events.
 async fn last_event(cluster: &Cluster, uid: &str, reason: &str) -> Option<String> {
     let which = ListParams::default().fields(&format!("involvedObject.uid={uid},reason={reason}"));
     let events: Vec<Event> = cluster.list(&which).await.ok()?;

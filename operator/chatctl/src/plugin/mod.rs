@@ -41,9 +41,9 @@ Examples:
   kubectl chatroom backup chatroom/lounge --output json
   kubectl chatroom backups --filename lounge.yaml
 
-Each command takes kubectl's flags, such as --namespace and --context.
+Every command accepts kubectl's flags, such as --namespace and --context.
 
-Exit codes: 0 success, 1 failure, 2 wrong command line, 3 the room has a problem (status), 4 --timeout has passed.";
+Exit codes: 0 success, 1 failure, 2 usage error, 3 the room has a problem (status only), 4 --timeout expired.";
 
 /// Operate chat rooms in a cluster.
 #[derive(Parser)]
@@ -84,18 +84,19 @@ pub fn main() -> ExitCode {
     Arguments::parse_from(move_subcommand_first(env::args_os().collect())).command.run()
 }
 
-/// Moves the subcommand in front of any flags, so that `kubectl chatroom -n team status lounge` works like
-/// kubectl's built-in commands.
-fn move_subcommand_first(mut words: Vec<OsString>) -> Vec<OsString> {
+/// Moves the subcommand in front of any flags in the argument list.
+///
+/// This makes `kubectl chatroom -n team status lounge` work like kubectl's built-in commands.
+fn move_subcommand_first(mut args: Vec<OsString>) -> Vec<OsString> {
     let mut at = 1;
-    while let Some(flag) = words.get(at).and_then(|word| word.to_str()).filter(|word| word.starts_with('-')) {
+    while let Some(flag) = args.get(at).and_then(|arg| arg.to_str()).filter(|arg| arg.starts_with('-')) {
         let has_value = flag.contains('=') || (!flag.starts_with("--") && flag.len() > 2);
         at += if has_value || flag == "--insecure-skip-tls-verify" { 1 } else { 2 };
     }
-    if words.get(at).and_then(|word| word.to_str()).is_some_and(Command::has_subcommand) {
-        words[1..=at].rotate_right(1);
+    if args.get(at).and_then(|arg| arg.to_str()).is_some_and(Command::has_subcommand) {
+        args[1..=at].rotate_right(1);
     }
-    words
+    args
 }
 
 impl Command {

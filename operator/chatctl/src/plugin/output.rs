@@ -46,8 +46,9 @@ pub(super) fn note(line: &str) {
     let _ = writeln!(io::stderr(), "{}", printable(line));
 }
 
-/// Returns `text` as a single line that is safe to print: line breaks and tabs become spaces, and other
-/// control characters are escaped.
+/// Converts `text` to a single line that is safe to print on a terminal.
+///
+/// Line breaks and tabs become spaces, and other control characters are escaped.
 pub(super) fn printable(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for char in text.chars() {
@@ -65,8 +66,9 @@ fn controls_terminal(char: char) -> bool {
     char.is_control() || matches!(char, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Serializes `value` as pretty-printed JSON and escapes all characters that could control the terminal. JSON
-/// itself only escapes those below U+0020.
+/// Serializes `value` as pretty-printed JSON that is safe to print on a terminal.
+///
+/// Standard JSON escapes only the control characters below U+0020, so the remaining ones are escaped here.
 fn to_safe_json(value: &impl Serialize) -> Result<String> {
     let mut text = String::new();
     for char in serde_json::to_string_pretty(value)?.chars().chain(['\n']) {

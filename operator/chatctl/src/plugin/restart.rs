@@ -43,8 +43,8 @@ pub(super) struct Restart {
 impl CommandOutput for Restart {
     fn lines(&self) -> Vec<String> {
         vec![match &self.pods {
-            Some(pods) => format!("ChatRoom {} is restarted: {}", self.room, pods.join(", ")),
-            None => format!("A restart of ChatRoom {} is requested", self.room),
+            Some(pods) => format!("ChatRoom {} was restarted: {}", self.room, pods.join(", ")),
+            None => format!("Requested a restart of ChatRoom {}", self.room),
         }]
     }
 }
@@ -53,10 +53,10 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Restart>
     let name = &options.room;
     let room = Room::get(cluster, name).await?;
     ensure_room_is_reconciled(&room)?;
-    let before = room::node_pods(cluster, name).await?;
-    ensure!(!before.is_empty(), "ChatRoom {name} has no node to restart: {}", room.status.message);
-    if before.len() == 1 && room.spec()["mode"]["stateful"].is_object() {
-        output::note("warning: the room has one node, so people wait until it is back");
+    let old_pods = room::node_pods(cluster, name).await?;
+    ensure!(!old_pods.is_empty(), "ChatRoom {name} has no node to restart: {}", room.status.message);
+    if old_pods.len() == 1 && room.spec()["mode"]["stateful"].is_object() {
+        output::note("warning: the room has only one node, so it is unavailable during the restart");
     }
     // Include milliseconds, so that consecutive requests have different values.
     let restarted_at = format!("{:.3}", Timestamp::now());
@@ -64,47 +64,47 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Restart>
     let (api, params, patch) = (room::api(cluster), patch_params(), Patch::Merge(patch));
     cluster.request(&format!("annotate ChatRoom {name}"), api.patch(name, &params, &patch)).await?;
     let pods = match options.limit(DEFAULT_TIMEOUT) {
-        Some(limit) => Some(wait_for_rollout(cluster, &room, &before, &restarted_at, limit).await?),
+        Some(limit) => Some(wait_for_rollout(cluster, &room, &old_pods, &restarted_at, limit).await?),
         None => None,
     };
     Ok(Restart { room: name.clone(), namespace: cluster.namespace.clone(), restarted_at, pods })
 }
 
-/// Fails if the operator is currently not reconciling the room. A restart request would otherwise stay
-/// pending and take effect unexpectedly later.
+/// Returns an error if the operator is not currently reconciling the room.
+///
+/// A restart request would otherwise stay pending and take effect unexpectedly later.
 fn ensure_room_is_reconciled(room: &Room) -> Result<()> {
     let name = room.name();
     ensure!(room.object.metadata.deletion_timestamp.is_none(), "ChatRoom {name} is being deleted");
     if let Some(why) = room.outdated_crd_message() {
         bail!("{why}");
     }
-    ensure!(!room.is_paused(), "the operator restarts no node of ChatRoom {name} while spec.paused is true");
+    ensure!(!room.is_paused(), "cannot restart ChatRoom {name} while spec.paused is true");
     match room.true_condition(STALLED).filter(|_| room.is_observed()) {
         // A name conflict does not block a ready room, which already has every object that its nodes need.
         Some(stalled)
             if stalled.reason == INVALID_SPEC
                 || (stalled.reason == NAME_TAKEN && room.true_condition(READY).is_none()) =>
         {
-            bail!(
-                "the operator restarts no node of ChatRoom {name} until this is corrected: {}",
-                stalled.message
-            )
+            bail!("cannot restart ChatRoom {name} until this problem is fixed: {}", stalled.message)
         }
         _ => Ok(()),
     }
 }
 
-/// Waits until all pods have been replaced and are ready, and returns their names. The room's status alone
-/// cannot show this, because changing an annotation does not increment the generation.
+/// Waits until all of the room's pods have been replaced and are ready, and returns the new pods' names.
+///
+/// The pods are checked directly. The room's status cannot show the restart, because changing an annotation
+/// does not increment the generation.
 async fn wait_for_rollout(
     cluster: &Cluster,
-    first: &Room,
-    before: &[Pod],
+    initial_room: &Room,
+    old_pods: &[Pod],
     request: &str,
     limit: Duration,
 ) -> Result<Vec<String>> {
-    let name = first.name();
-    let (start, mut has_begun) = (Instant::now(), false);
+    let name = initial_room.name();
+    let (start, mut has_started) = (Instant::now(), false);
     wait::until(limit, async || {
         let templates = room::templates(cluster, &names::selector_text(&name)).await?;
         let mut all = room::node_pods(cluster, &name).await?;
@@ -114,12 +114,12 @@ async fn wait_for_rollout(
         let is_requested = |of: &ObjectMeta| {
             restart_annotation(of).is_some_and(|found| found == request || Some(found) == restart_annotation(&room.object.metadata))
         };
-        has_begun |= templates.iter().filter_map(|template| template.metadata.as_ref()).any(is_requested);
-        if !has_begun {
+        has_started |= templates.iter().filter_map(|template| template.metadata.as_ref()).any(is_requested);
+        if !has_started {
             ensure!(
                 start.elapsed() < START_TIMEOUT,
-                "no operator has begun the restart: it does not run, is older than 0.4.0, or cannot change the room \
-                 ({}). The request stays, as the annotation {}",
+                "the operator has not started the restart: it is not running, is older than 0.4.0, or cannot modify the \
+                 room ({}). The request remains pending in the annotation {}",
                 room.status.summary,
                 names::RESTART_ANNOTATION
             );
@@ -127,18 +127,18 @@ async fn wait_for_rollout(
         }
         // Ignore pods on a dead Kubernetes node, since other chat nodes replace them.
         all.retain(|pod| !pods::is_lost(pod, Timestamp::now()));
-        let is_new = |pod: &&Pod| is_requested(&pod.metadata) && before.iter().all(|old| old.uid() != pod.uid());
+        let is_new = |pod: &&Pod| is_requested(&pod.metadata) && old_pods.iter().all(|old| old.uid() != pod.uid());
         let new: Vec<_> = all.iter().filter(is_new).filter(|pod| pods::is_ready(pod)).map(ResourceExt::name_any).collect();
         let is_settled = room.is_observed() && room.true_condition(READY).is_some() && room.true_condition(RECONCILING).is_none();
         if is_settled && !new.is_empty() && new.len() == all.len() {
             return Ok(Progress::Done(new));
         }
         // Users may restart a room because it is stalled, so fail only if it was not stalled before.
-        if let Some(stalled) = room.true_condition(STALLED).filter(|_| first.true_condition(STALLED).is_none()) {
+        if let Some(stalled) = room.true_condition(STALLED).filter(|_| initial_room.true_condition(STALLED).is_none()) {
             bail!("the restart is stalled: {}", stalled.message);
         }
         let doing = if is_settled { String::new() } else { format!(": {}", room.status.message) };
-        Ok(Progress::Pending(format!("{} of {} restarted{doing}", new.len(), count(before.len().max(new.len()), "node"))))
+        Ok(Progress::Pending(format!("{} of {} restarted{doing}", new.len(), count(old_pods.len().max(new.len()), "node"))))
     })
     .await
 }

@@ -35,7 +35,7 @@ impl Room {
     pub(super) fn from_object(object: DynamicObject) -> Result<Self> {
         let status = object.data.get("status").map(serde_path_to_error::deserialize).transpose();
         let status =
-            status.context("cannot read the room's status: is this plugin older than the operator?")?;
+            status.context("cannot parse the room's status (this plugin may be older than the operator)")?;
         Ok(Self { object, status: status.unwrap_or_default() })
     }
 
@@ -67,16 +67,17 @@ impl Room {
         &self.object.data["spec"]
     }
 
-    /// Whether the status describes the current spec.
+    /// Returns whether the status reflects the current generation of the spec.
     pub(super) fn is_observed(&self) -> bool {
         Some(self.status.observed_generation) >= self.object.metadata.generation
     }
 
-    /// Returns an explanation if the installed CRD is outdated. The API server may then hide fields of the
-    /// room, and any write removes those fields.
+    /// Returns a warning message if the installed ChatRoom CRD is outdated.
+    ///
+    /// With an outdated CRD, the API server may hide fields of the room, and any write removes those fields.
     pub(super) fn outdated_crd_message(&self) -> Option<&'static str> {
-        let why = "the CRD of ChatRooms is older than 0.4.0. A newer operator changes nothing until you upgrade the chart \
-                   chatroom-operator-crds, and any write to the room removes the fields that the CRD hides";
+        let why = "the ChatRoom CRD is older than 0.4.0. A newer operator makes no changes until you upgrade the chart \
+                   chatroom-operator-crds, and any write to the room removes the fields that the old CRD does not define";
         self.status.crd_revisions.is_empty().then_some(why)
     }
 
@@ -103,13 +104,13 @@ pub(super) async fn not_found_message(cluster: &Cluster, name: &str) -> String {
         .await
     {
         Err(error) if error.code == Some(404) => format!(
-            "the cluster at {} does not have the CRD of ChatRooms: check --context, or install the chart \
+            "the ChatRoom CRD is not installed in the cluster at {}: check --context, or install the chart \
              chatroom-operator-crds",
             cluster.server
         ),
         Ok(rooms) if !rooms.items.is_empty() => {
             let others: Vec<_> = rooms.iter().map(ResourceExt::name_any).collect();
-            format!("{missing}, which has {}", others.join(", "))
+            format!("{missing}; available rooms: {}", others.join(", "))
         }
         _ => format!("{missing}: choose the namespace with --namespace"),
     }
@@ -141,7 +142,7 @@ pub(super) fn parse_name(text: &str) -> Result<String, String> {
     let (resource, group) = lower.split_once('.').unwrap_or((&lower, "chatroom.dev"));
     if !["chatroom", "chatrooms", "chat"].contains(&resource) || !group.ends_with("chatroom.dev") {
         return Err(format!(
-            "{kind} is not a ChatRoom: write NAME or chatroom/NAME, and the namespace after --namespace"
+            "{kind} is not a ChatRoom: use NAME or chatroom/NAME, and set the namespace with --namespace"
         ));
     }
     parse_dns_label(name)
@@ -152,7 +153,9 @@ pub(super) fn parse_dns_label(text: &str) -> Result<String, String> {
     let name = text.trim().to_ascii_lowercase();
     let is_allowed = |char: char| char.is_ascii_alphanumeric() || char == '-';
     if name.is_empty() || name.len() > 63 || !name.chars().all(is_allowed) {
-        return Err("a name has up to 63 letters, digits and `-`".into());
+        return Err(
+            "a name must have 1 to 63 characters, and may contain only letters, digits and `-`".into()
+        );
     }
     Ok(name)
 }

@@ -24,8 +24,8 @@ pub struct Options {
     /// The same as --wait=false.
     #[arg(long, conflicts_with_all = ["wait", "timeout"])]
     no_wait: bool,
-    /// How long to wait, such as 10m; 0 for no limit. Default: 30m for a restart, spec.backup.timeout for a
-    /// backup.
+    /// How long to wait, such as 10m; 0 for no limit. Default: 30m for a restart, and spec.backup.timeout for
+    /// a backup.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
 }
@@ -51,13 +51,14 @@ pub(super) enum Progress<T> {
     Pending(String),
 }
 
-/// Calls `poll` until it returns `Done` or fails, and prints each change of state. Transient API server
-/// errors are retried. A `limit` of zero disables the timeout.
+/// Calls `poll` until it returns `Done`, fails or times out, and prints each change of state.
+///
+/// Transient API server errors are retried. A `limit` of zero disables the timeout.
 pub(super) async fn until<T>(
     limit: Duration,
     mut poll: impl AsyncFnMut() -> Result<Progress<T>>,
 ) -> Result<T> {
-    let mut state = "the cluster has not answered".to_owned();
+    let mut state = "no response from the cluster".to_owned();
     let repeat = async {
         loop {
             let now = match poll().await {
@@ -84,5 +85,5 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let text = text.trim().to_ascii_lowercase();
     let with_unit = || Duration::try_from(text.parse::<SignedDuration>().ok()?).ok();
     let parsed = text.parse().ok().map(Duration::from_secs).or_else(with_unit);
-    parsed.ok_or_else(|| "write a duration such as 30s, 10m or 1h30m".into())
+    parsed.ok_or_else(|| "expected a duration such as 30s, 10m or 1h30m".into())
 }

@@ -15,7 +15,7 @@ pub(super) struct ImageFlags {
     /// room.
     #[arg(long)]
     image: Option<String>,
-    /// Secret for pulling the image. Can be given several times.
+    /// Name of an image pull Secret. Can be repeated.
     #[arg(long, value_name = "NAME")]
     image_pull_secret: Vec<String>,
 }
@@ -32,8 +32,8 @@ impl ImageFlags {
         let found = discover_settings(cluster, &source.room).await.unwrap_or_default();
         let of_spec = source.spec["node"]["image"].as_str().map(str::to_owned);
         let image = self.image.clone().or(of_spec).or(found.image).context(
-            "the image of the chat nodes is unknown, because you can see neither the operator nor a room: name it \
-             with --image",
+            "cannot determine the chat node image, because neither the operator nor any room is visible to you: \
+             specify the image with --image",
         )?;
         let cluster_assigns_users = match found.cluster_assigns_users {
             Some(assigns) => assigns,

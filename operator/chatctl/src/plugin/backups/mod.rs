@@ -55,7 +55,7 @@ pub(super) struct Listing {
 impl CommandOutput for Listing {
     fn lines(&self) -> Vec<String> {
         if self.list.backups.is_empty() {
-            return vec![format!("There is no backup in {}", self.location)];
+            return vec![format!("No backups found in {}", self.location)];
         }
         let now = Timestamp::now();
         let rows = self.list.backups.iter().map(|backup| {
@@ -80,9 +80,9 @@ pub(super) async fn run(mut connection: Connection, options: &Options) -> Result
     let source = options.source.resolve(cluster, manifest).await?;
     let defaults = options.image.defaults(cluster, &source).await?;
     let account = cluster.get::<ServiceAccount>(&names::service_account(&source.room)).await;
-    let has_account = account.is_ok_and(|account| account.is_some());
+    let has_service_account = account.is_ok_and(|account| account.is_some());
     let Objects { job, policy, location } =
-        objects::build(&source, &cluster.namespace, &defaults, has_account, options.timeout)?;
+        objects::build(&source, &cluster.namespace, &defaults, has_service_account, options.timeout)?;
 
     // From here on, a signal must not end the process before the Job is deleted.
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -120,7 +120,7 @@ async fn list(
     let run =
         job::wait_for_success(cluster, job, limit).await.map_err(|error| match error.downcast_ref() {
             Some(JobError { cause, .. }) if cause.contains("image is too old") => {
-                anyhow!("the image of the nodes is older than 0.4.0: name a newer one with --image")
+                anyhow!("the chat node image is older than 0.4.0: specify a newer image with --image")
             }
             _ => error,
         })?;
@@ -128,12 +128,15 @@ async fn list(
     let pod = run
         .as_ref()
         .and_then(|run| run.pods.iter().find(has_listed))
-        .context("somebody has deleted the Job or its pod")?;
+        .context("the Job or its pod was deleted")?;
     let own = LogParams { container: Some(names::NODE_CONTAINER.into()), ..LogParams::default() };
     // The log also contains stderr, so look for the last line that parses as a list.
     match cluster.log(pod, &own).await?.lines().rev().find_map(|line| serde_json::from_str(line).ok()) {
         Some(list) => Ok(list),
-        None => bail!("the log of pod {} has no list: is its image that of a chat node?", pod.name_any()),
+        None => bail!(
+            "the log of pod {} contains no backup list: check that the pod uses a chat node image",
+            pod.name_any()
+        ),
     }
 }
 
@@ -142,7 +145,7 @@ async fn delete(cluster: &Cluster, job: &Job) {
     let (api, name, params) = (cluster.api::<Job>(), job.name_any(), DeleteParams::background());
     match cluster.request(&format!("delete Job {name}"), api.delete(&name, &params)).await {
         Err(error) if error.code != Some(404) => {
-            output::note(&format!("warning: {error}. Kubernetes removes it later"));
+            output::note(&format!("warning: {error}. Kubernetes will delete the Job later"));
         }
         _ => {}
     }

@@ -30,25 +30,27 @@ const FALLBACK_JOB_TIMEOUT: Duration = Duration::from_hours(1);
 
 pub(super) struct Objects {
     pub(super) job: Job,
-    /// The NetworkPolicy for the Job's pod, if one is needed. Pass it to [`scope_policy_to_job`] before
-    /// creating it.
+    /// The NetworkPolicy for the Job's pod, if one is needed. It must be passed through
+    /// [`scope_policy_to_job`] before it is created.
     pub(super) policy: Option<NetworkPolicy>,
     /// Human-readable location of the backups.
     pub(super) location: String,
 }
 
-/// Builds the Job that lists backups, and its NetworkPolicy. `has_account` is whether the room's
-/// ServiceAccount exists, since it is deleted with the room.
+/// Builds the Job that lists backups, and its NetworkPolicy.
+///
+/// `has_service_account` is whether the room's ServiceAccount exists. It does not exist once the room has
+/// been deleted.
 pub(super) fn build(
     source: &Source,
     namespace: &str,
     defaults: &Defaults,
-    has_account: bool,
-    limit: Duration,
+    has_service_account: bool,
+    timeout: Duration,
 ) -> Result<Objects> {
     let room = minimal_room(source, namespace, defaults)?;
-    let settings = &room.backup.as_ref().context("the room has no place for backups")?.spec;
-    let folder = pod::backup_directory(&settings.to, &source.backed_up_namespace, &source.backed_up_room);
+    let settings = &room.backup.as_ref().context("the room has no backup location")?.spec;
+    let directory = pod::backup_directory(&settings.to, &source.backed_up_namespace, &source.backed_up_room);
     let task = pod::PodOptions {
         args: Vec::new(),
         location: &settings.to,
@@ -63,8 +65,9 @@ pub(super) fn build(
     let spec = template.spec.get_or_insert_default();
     // Without the builder's `--report`: a long list does not fit into a pod's status.
     spec.containers[0].args =
-        Some(vec!["backups".into(), format!("--from={folder}"), "--output=json".into()]);
-    spec.service_account_name.take_if(|name| !has_account && *name == names::service_account(&room.name));
+        Some(vec!["backups".into(), format!("--from={directory}"), "--output=json".into()]);
+    spec.service_account_name
+        .take_if(|name| !has_service_account && *name == names::service_account(&room.name));
     let job = Job {
         metadata: ObjectMeta {
             generate_name: Some(format!("{}-backups-", room.name)),
@@ -75,7 +78,7 @@ pub(super) fn build(
             backoff_limit: Some(0),
             // Add a margin, so that the command's own timeout expires first and gives a better message.
             active_deadline_seconds: i64::try_from(
-                if limit.is_zero() { FALLBACK_JOB_TIMEOUT } else { limit }.as_secs(),
+                if timeout.is_zero() { FALLBACK_JOB_TIMEOUT } else { timeout }.as_secs(),
             )
             .ok()
             .map(|seconds| seconds.saturating_add(JOB_TTL_SECONDS.into())),
@@ -88,7 +91,7 @@ pub(super) fn build(
     Ok(match &settings.to {
         BackupLocation::S3(_) => {
             let policy = backup::objects(&room, false).network_policy.as_deref().cloned();
-            Objects { job, policy, location: folder }
+            Objects { job, policy, location: directory }
         }
         BackupLocation::Volume(volume) => {
             let Source { backed_up_namespace, backed_up_room, .. } = source;
@@ -114,8 +117,9 @@ pub(super) fn scope_policy_to_job(mut policy: NetworkPolicy, job: &Job) -> Netwo
     policy
 }
 
-/// Builds a validated room with only the settings that the pod needs, so that an error elsewhere in the spec
-/// does not prevent listing backups.
+/// Builds a validated room that contains only the settings needed to list backups.
+///
+/// This way, an error elsewhere in the spec does not prevent listing them.
 fn minimal_room(source: &Source, namespace: &str, defaults: &Defaults) -> Result<Room> {
     let given = &source.spec;
     // A ResourceQuota may require limits.

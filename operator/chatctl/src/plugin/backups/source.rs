@@ -16,9 +16,9 @@ use crate::plugin::{
 };
 
 #[derive(Args)]
-#[command(next_help_heading = "Place of the backups", group(ArgGroup::new("place").args(["bucket", "claim", "restore_source"])))]
+#[command(next_help_heading = "Backup location", group(ArgGroup::new("place").args(["bucket", "claim", "restore_source"])))]
 pub(super) struct SourceFlags {
-    /// The room: NAME or chatroom/NAME. It need not exist if a file or flags say where its backups are.
+    /// The room: NAME or chatroom/NAME. The room need not exist if --filename, --bucket or --claim is given.
     #[arg(value_parser = room::parse_name, required_unless_present = "filename", help_heading = None)]
     room: Option<String>,
     /// Read the room from this manifest file instead of the cluster; - for standard input.
@@ -55,7 +55,7 @@ struct BucketFlags {
     /// Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     #[arg(long, value_name = "NAME")]
     secret: Option<String>,
-    /// ServiceAccount that has a role with access to the bucket.
+    /// ServiceAccount whose IAM role grants access to the bucket.
     #[arg(long, value_name = "NAME")]
     service_account: Option<String>,
     /// STS endpoint URL, as in spec.backup.to.s3.stsEndpoint.
@@ -98,16 +98,16 @@ impl SourceFlags {
             object.as_ref().and_then(ResourceExt::namespace).unwrap_or_else(|| cluster.namespace.clone());
         let spec = object.map(|object| object.data["spec"].clone()).unwrap_or_default();
         let (to, restore) = (&spec["backup"]["to"], &spec["restore"]);
-        let (place, origin) = match self.location_from_flags()? {
-            Some(place) => (place, &Value::Null),
+        let (location, origin) = match self.location_from_flags()? {
+            Some(location) => (location, &Value::Null),
             None if to.is_object() && !self.restore_source => (to.clone(), &Value::Null),
             None if restore["from"].is_object() => (restore["from"].clone(), restore),
             None if spec.is_null() => bail!(
-                "{}. For a room that is gone, give its manifest with --filename, or the place with --bucket or --claim",
+                "{}. For a deleted room, pass its manifest with --filename, or specify the backup location with --bucket or --claim",
                 room::not_found_message(cluster, &name).await
             ),
             None => bail!(
-                "ChatRoom {name} has no spec.{}: name the place with --bucket or --claim",
+                "ChatRoom {name} has no spec.{}: specify the backup location with --bucket or --claim",
                 if self.restore_source { "restore.from" } else { "backup.to" }
             ),
         };
@@ -121,7 +121,7 @@ impl SourceFlags {
             backed_up_room: of_origin("room").unwrap_or_else(|| name.clone()),
             room: name,
             spec,
-            location: place,
+            location,
         })
     }
 
@@ -133,7 +133,7 @@ impl SourceFlags {
             &self.in_bucket;
         ensure!(
             secret.is_some() || service_account.is_some(),
-            "--bucket needs credentials: name a Secret with --secret, or a ServiceAccount with --service-account"
+            "--bucket requires credentials: specify a Secret with --secret, or a ServiceAccount with --service-account"
         );
         Ok(Some(json!({"s3": {
             "bucket": bucket, "prefix": prefix, "endpoint": endpoint, "region": region, "secretName": secret,
@@ -142,13 +142,17 @@ impl SourceFlags {
     }
 }
 
-/// Finds the ChatRoom in a YAML manifest, which may contain several documents and lists. Fails unless exactly
-/// one ChatRoom matches `name`.
+/// Finds the ChatRoom called `name` in a YAML manifest, or its only ChatRoom if `name` is `None`.
+///
+/// The manifest may contain several documents and lists. Fails unless exactly one ChatRoom matches.
 fn find_room_in_manifest(text: &str, name: Option<&str>) -> Result<DynamicObject> {
     let documents: Vec<Value> =
         serde_yaml::from_multiple(text.trim_start_matches('\u{feff}')).map_err(|error| {
             // Keep only the first line of the error. The rest quotes the file, which may contain Secrets.
-            anyhow!("it is not YAML: {}", error.to_string().lines().next().unwrap_or_default())
+            anyhow!(
+                "the manifest is not valid YAML: {}",
+                error.to_string().lines().next().unwrap_or_default()
+            )
         })?;
     let objects = documents.iter().flat_map(|document| match document["items"].as_array() {
         Some(items) => items.as_slice(),
@@ -158,14 +162,22 @@ fn find_room_in_manifest(text: &str, name: Option<&str>) -> Result<DynamicObject
         object["kind"] == "ChatRoom" && name.is_none_or(|name| object["metadata"]["name"] == name)
     };
     match objects.filter(is_wanted).collect::<Vec<_>>()[..] {
-        [] => bail!("it has no ChatRoom{}", name.map(|name| format!(" {name}")).unwrap_or_default()),
+        [] => bail!(
+            "the manifest contains no ChatRoom{}",
+            name.map(|name| format!(" {name}")).unwrap_or_default()
+        ),
         [found] => {
-            ensure!(found["metadata"]["name"].is_string(), "its ChatRoom has no metadata.name");
-            ensure!(found["spec"].is_object(), "its ChatRoom has no spec");
+            ensure!(
+                found["metadata"]["name"].is_string(),
+                "the ChatRoom in the manifest has no metadata.name"
+            );
+            ensure!(found["spec"].is_object(), "the ChatRoom in the manifest has no spec");
             Ok(serde_path_to_error::deserialize(found)?)
         }
-        _ if name.is_some() => bail!("it has several ChatRooms of that name: keep one of them"),
-        _ => bail!("it has several ChatRooms: name one of them"),
+        _ if name.is_some() => {
+            bail!("the manifest contains several ChatRooms with that name: remove the duplicates")
+        }
+        _ => bail!("the manifest contains several ChatRooms: pass the name of one as an argument"),
     }
 }
 
@@ -173,7 +185,8 @@ fn bucket(text: &str) -> Result<String, String> {
     let name = text.trim().trim_start_matches(contract::backup::S3_SCHEME).trim_end_matches('/');
     if name.is_empty() || name.contains(['/', ':']) {
         return Err(
-            "write the name of the bucket alone: a folder belongs in --prefix, a server in --endpoint".into(),
+            "expected only the bucket name: use --prefix for a path and --endpoint for the server address"
+                .into(),
         );
     }
     Ok(name.into())
@@ -185,7 +198,11 @@ fn ca_source(text: &str) -> Result<Value, String> {
     let field = match kind.to_ascii_lowercase().as_str() {
         "configmap" | "configmaps" | "cm" => "configMapKeyRef",
         "secret" | "secrets" => "secretKeyRef",
-        _ => return Err("write configmap/NAME or secret/NAME, and :KEY unless that is ca.crt".into()),
+        _ => {
+            return Err(
+                "expected configmap/NAME or secret/NAME, followed by :KEY if the key is not ca.crt".into()
+            );
+        }
     };
     Ok(json!({field: {"name": name, "key": key}}))
 }

@@ -67,9 +67,10 @@ impl Collector<'_> {
         result.inspect_err(|error| self.found.missing.push(error.to_string())).ok()
     }
 
-    /// Collects the objects of `kind` that match both `params` and the predicate `belongs`. Objects are read
-    /// untyped, which preserves fields from later Kubernetes versions.
-    async fn add(&mut self, kind: ApiResource, params: &ListParams, belongs: impl Fn(&Value) -> bool) {
+    /// Collects the objects of `kind` that match both `params` and `filter`.
+    ///
+    /// Objects are read untyped, which preserves fields from later Kubernetes versions.
+    async fn add(&mut self, kind: ApiResource, params: &ListParams, filter: impl Fn(&Value) -> bool) {
         let api = Api::<DynamicObject>::namespaced_with(
             self.cluster.client.clone(),
             &self.cluster.namespace,
@@ -77,7 +78,7 @@ impl Collector<'_> {
         );
         let listed = self.cluster.request(&format!("list {}", kind.plural), api.list(params)).await;
         if let Some(listed) = self.ok_or_record(listed) {
-            let objects = listed.iter().map(|object| json!(object)).filter(belongs);
+            let objects = listed.iter().map(|object| json!(object)).filter(filter);
             self.found.lists.entry(kind.plural).or_default().extend(objects);
         }
     }
@@ -117,7 +118,7 @@ impl Collector<'_> {
         }
     }
 
-    /// Adds the events of the room and of the objects found so far.
+    /// Collects the Events of the room and of the objects collected so far.
     async fn events(&mut self, room: &str) {
         let objects = self.found.lists.values().flatten();
         let uids: BTreeSet<_> =
@@ -136,7 +137,8 @@ impl Collector<'_> {
         }
     }
 
-    /// Returns the name and content of a pod's current log, and of its log from before the last restart.
+    /// Reads a pod's current log and its log from before the last restart, as `(name, content)` pairs.
+    ///
     /// Sidecar logs are skipped, because they may contain private data.
     async fn logs(&mut self, pod: &Pod) -> Vec<(String, String)> {
         let mut logs = Vec::new();
@@ -185,12 +187,15 @@ impl Collector<'_> {
         }
     }
 
-    /// Adds the operator's Deployment and pods, and its log without the lines about other rooms.
+    /// Collects the operator's Deployment, pods and logs. Log lines about other rooms are omitted.
     async fn operator(&mut self, room: &str) {
         let cluster = self.cluster;
         let Some(found) = self.ok_or_record(installation::find(cluster).await) else { return };
         let Some(deployment) = found else {
-            return self.found.missing.push("no Deployment of an operator watches this namespace".into());
+            return self
+                .found
+                .missing
+                .push("found no operator Deployment that watches this namespace".into());
         };
         let api = Api::<Pod>::namespaced(cluster.client.clone(), &deployment.namespace().unwrap_or_default());
         let pods =
@@ -208,13 +213,14 @@ impl Collector<'_> {
     }
 }
 
-/// Returns whether a line of the operator's log is about a different room. `own` contains the two forms in
-/// which the log refers to the reported room: `NAMESPACE/NAME`, and `NAME.NAMESPACE` after the kind.
-fn is_about_another_room(line: &str, own: &[String]) -> bool {
+/// Returns whether a line of the operator's log is about a room other than the one being reported on.
+///
+/// `room_names` contains that room's name in both logged forms: `NAMESPACE/NAME` and `NAME.NAMESPACE`.
+fn is_about_another_room(line: &str, room_names: &[String]) -> bool {
     let names_a_room = ["room=", "\"room\":", "ChatRoom.v1"].iter().any(|mark| line.contains(mark));
     let mut words = line.split(|char: char| !char.is_ascii_alphanumeric() && !"-./".contains(char));
     let is_own = |word: &str| {
-        own.iter().any(|name| {
+        room_names.iter().any(|name| {
             word == name || word.strip_suffix(name.as_str()).is_some_and(|kind| kind.ends_with('/'))
         })
     };

@@ -58,21 +58,24 @@ pub(super) struct ReportSummary {
 
 impl CommandOutput for ReportSummary {
     fn lines(&self) -> Vec<String> {
-        let missing = self.missing.iter().map(|why| format!("Left out: {why}"));
-        let (file, parts) = (&self.file, count(self.parts.len(), "part"));
-        missing.chain([format!("Wrote {file} with {parts}. Look through it before you send it")]).collect()
+        let missing = self.missing.iter().map(|why| format!("Not collected: {why}"));
+        let (file, parts) = (&self.file, count(self.parts.len(), "file"));
+        missing
+            .chain([format!("Wrote {file} with {parts}. Review its contents before you share it")])
+            .collect()
     }
 }
 
 pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<ReportSummary> {
     let room = Room::get(cluster, &options.room).await?;
     let now = Timestamp::now();
-    let folder = format!("report-{}-{}-{}", cluster.namespace, options.room, now.strftime("%Y%m%dT%H%M%SZ"));
-    let path = options.file.clone().unwrap_or_else(|| format!("{folder}.tar.gz").into());
+    let directory =
+        format!("report-{}-{}-{}", cluster.namespace, options.room, now.strftime("%Y%m%dT%H%M%SZ"));
+    let path = options.file.clone().unwrap_or_else(|| format!("{directory}.tar.gz").into());
     let collected = collect::all(cluster, &room, options.tail).await;
     let (parts, missing) = build_parts(&room, collected, now)?;
-    write_archive(&path, &folder, &parts, now)
-        .with_context(|| format!("cannot create {}; choose another with --file", path.display()))?;
+    write_archive(&path, &directory, &parts, now)
+        .with_context(|| format!("cannot create {}; choose another path with --file", path.display()))?;
     Ok(ReportSummary {
         file: path.display().to_string(),
         parts: parts.into_iter().map(|(name, _)| name).collect(),
@@ -86,28 +89,28 @@ type Parts = Vec<(String, String)>;
 /// Redacts the collected data. Returns the files of the archive, and an error message for each part that
 /// could not be collected.
 fn build_parts(room: &Room, collected: Collected, now: Timestamp) -> Result<(Parts, Vec<String>)> {
-    let Collected { kubernetes_version: kubernetes, mut lists, logs, missing } = collected;
+    let Collected { kubernetes_version, mut lists, logs, missing } = collected;
     let mut chat_room = serde_json::to_value(&room.object)?;
-    let mut hidden = Redactor::with_public_values([room.name(), room.namespace()]);
+    let mut redactor = Redactor::with_public_values([room.name(), room.namespace()]);
     // A message may quote a value from any object, so collect all private values before cleaning messages.
     for object in lists.values_mut().flatten().chain([&mut chat_room]) {
-        objects::redact(object, &mut hidden);
+        objects::redact(object, &mut redactor);
     }
     for object in lists.values_mut().flatten().chain([&mut chat_room]) {
-        objects::redact_strings(object, &hidden);
+        objects::redact_strings(object, &redactor);
     }
-    let missing: Vec<_> = missing.iter().map(|why| hidden.redact_line(why)).collect();
+    let missing: Vec<_> = missing.iter().map(|why| redactor.redact_line(why)).collect();
 
     let mut about = vec![
         format!("ChatRoom {} in namespace {}, at {now:.0}", room.name(), room.namespace()),
         format!(
             "Plugin {}, Kubernetes {}",
             env!("CARGO_PKG_VERSION"),
-            kubernetes.as_deref().unwrap_or("unknown")
+            kubernetes_version.as_deref().unwrap_or("unknown")
         ),
-        format!("{REDACTED} stands for a value that may be private. Secrets were not read."),
+        format!("{REDACTED} replaces a value that may be private. Secrets were not read."),
     ];
-    about.extend(missing.iter().map(|why| format!("Left out: {why}")));
+    about.extend(missing.iter().map(|why| format!("Not collected: {why}")));
     let node_pods = lists.get("pods").map(|all| node_pods(all));
     let overview = Overview::new(
         &Room::from_object(serde_json::from_value(chat_room.clone())?)?,
@@ -122,7 +125,7 @@ fn build_parts(room: &Room, collected: Collected, now: Timestamp) -> Result<(Par
     for (name, list) in lists.iter().filter(|(_, list)| !list.is_empty()) {
         parts.push((format!("{name}.yaml"), serde_yaml::to_string(list)?));
     }
-    parts.extend(logs.iter().map(|(name, log)| (format!("logs/{name}.log"), hidden.redact_log(log))));
+    parts.extend(logs.iter().map(|(name, log)| (format!("logs/{name}.log"), redactor.redact_log(log))));
     Ok((parts, missing))
 }
 
@@ -132,14 +135,14 @@ fn node_pods(all: &[Value]) -> Vec<Pod> {
 }
 
 /// Writes the archive with mode 0600. Fails if the file already exists.
-fn write_archive(path: &Path, folder: &str, parts: &Parts, now: Timestamp) -> io::Result<()> {
+fn write_archive(path: &Path, directory: &str, parts: &Parts, now: Timestamp) -> io::Result<()> {
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, content) in parts {
         let mut header = tar::Header::new_gnu();
         header.set_size(content.len() as u64);
         header.set_mode(0o600);
         header.set_mtime(now.as_second().unsigned_abs());
-        archive.append_data(&mut header, format!("{folder}/{name}"), content.as_bytes())?;
+        archive.append_data(&mut header, format!("{directory}/{name}"), content.as_bytes())?;
     }
     let bytes = archive.into_inner()?.finish()?;
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;

@@ -33,7 +33,8 @@ const SAFE_ANNOTATION_PREFIXES: [&str; 9] = [
     "meta.helm.sh/",
 ];
 
-/// Pod fields that are not redacted, including everything nested in them. They only name or select things.
+/// Pod fields that are not redacted, including their nested fields. They hold names, selectors and settings
+/// rather than private data.
 const SAFE_FIELDS: [&str; 27] = [
     "affinity",
     "claimName",
@@ -79,58 +80,60 @@ static OWN_VARIABLES: LazyLock<Vec<String>> = LazyLock::new(|| {
     of_operator.chain(of_nodes).map(str::to_owned).collect()
 });
 
-/// Redacts the private values of an object, and records them in `hidden` so that they can also be removed
-/// from logs.
-pub(super) fn redact(value: &mut Value, hidden: &mut Redactor) {
+/// Redacts the private values in a Kubernetes object.
+///
+/// The values are recorded in `redactor`, so that they can also be removed from logs.
+pub(super) fn redact(value: &mut Value, redactor: &mut Redactor) {
     let fields = match value {
         Value::Object(fields) => fields,
-        Value::Array(values) => return values.iter_mut().for_each(|value| redact(value, hidden)),
+        Value::Array(values) => return values.iter_mut().for_each(|value| redact(value, redactor)),
         _ => return,
     };
     fields.remove("managedFields");
     for (field, value) in fields {
         match field.as_str() {
             "labels" | "matchLabels" => {}
-            "annotations" => redact_annotations(value, hidden),
+            "annotations" => redact_annotations(value, redactor),
             "podTemplate" | "volumes" | "initContainers" | "ephemeralContainers" => {
-                redact_all_but_safe_fields(value, hidden);
+                redact_all_but_safe_fields(value, redactor);
             }
-            "containers" => elements(value).for_each(|container| self::redact_container(container, hidden)),
+            "containers" => elements(value).for_each(|container| self::redact_container(container, redactor)),
             "containerStatuses" | "initContainerStatuses" | "ephemeralContainerStatuses" => {
-                elements(value).for_each(|status| redact_container_status(status, hidden));
+                elements(value).for_each(|status| redact_container_status(status, redactor));
             }
             "channels" => {
                 for (field, value) in elements(value).flat_map(entries) {
                     if field == "key" || field == "topic" {
-                        hide(value, hidden);
+                        hide(value, redactor);
                     }
                 }
             }
-            "motd" | "contact" | "binaryData" | "emails" => hide(value, hidden),
+            "motd" | "contact" | "binaryData" | "emails" => hide(value, redactor),
             // The keys of `links` are private too, so replace the whole map.
             "links" => {
-                hide(value, hidden);
+                hide(value, redactor);
                 *value = REDACTED.into();
             }
-            "data" => entries(value).for_each(|(name, file)| redact_config_file(name, file, hidden)),
-            _ => redact(value, hidden),
+            "data" => entries(value).for_each(|(name, file)| redact_config_file(name, file, redactor)),
+            _ => redact(value, redactor),
         }
     }
 }
 
-/// Redacts the strings in an object. Status messages may quote private values or logs, and any URL may
-/// contain a password.
-pub(super) fn redact_strings(value: &mut Value, hidden: &Redactor) {
+/// Redacts private data in an object's status messages, and credentials in any URL.
+///
+/// Status messages may quote private values or logs.
+pub(super) fn redact_strings(value: &mut Value, redactor: &Redactor) {
     match value {
-        Value::Array(values) => values.iter_mut().for_each(|value| redact_strings(value, hidden)),
+        Value::Array(values) => values.iter_mut().for_each(|value| redact_strings(value, redactor)),
         Value::String(text) => *text = text::without_credentials(text),
         Value::Object(fields) => {
             for (field, value) in fields {
                 match value {
                     Value::String(text) if ["message", "reason", "notDeleted"].contains(&field.as_str()) => {
-                        *text = hidden.redact_log(text).trim_end().to_owned();
+                        *text = redactor.redact_log(text).trim_end().to_owned();
                     }
-                    value => redact_strings(value, hidden),
+                    value => redact_strings(value, redactor),
                 }
             }
         }
@@ -138,43 +141,43 @@ pub(super) fn redact_strings(value: &mut Value, hidden: &Redactor) {
     }
 }
 
-fn redact_annotations(annotations: &mut Value, hidden: &mut Redactor) {
+fn redact_annotations(annotations: &mut Value, redactor: &mut Redactor) {
     for (key, value) in entries(annotations) {
         if !SAFE_ANNOTATION_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
-            hide(value, hidden);
+            hide(value, redactor);
         }
     }
 }
 
-fn redact_container(container: &mut Value, hidden: &mut Redactor) {
+fn redact_container(container: &mut Value, redactor: &mut Redactor) {
     if !is_own(container) {
-        return redact_all_but_safe_fields(container, hidden);
+        return redact_all_but_safe_fields(container, redactor);
     }
-    // Users can add variables and hooks to these containers, but no arguments, except for the operator's own
-    // flags.
+    // Users can add environment variables and lifecycle hooks to these containers. The only arguments that
+    // they can add are the operator's own flags.
     for (field, value) in entries(container) {
         match field.as_str() {
             "env" => {
                 let is_foreign =
                     |variable: &&mut Value| OWN_VARIABLES.iter().all(|own| variable["name"] != *own);
                 for variable in elements(value).filter(is_foreign) {
-                    redact_all_but_safe_fields(variable, hidden);
+                    redact_all_but_safe_fields(variable, redactor);
                 }
             }
-            "lifecycle" => redact_all_but_safe_fields(value, hidden),
+            "lifecycle" => redact_all_but_safe_fields(value, redactor),
             _ => {}
         }
     }
 }
 
 /// Redacts the termination messages of a sidecar container, because they contain the end of its log.
-fn redact_container_status(status: &mut Value, hidden: &mut Redactor) {
+fn redact_container_status(status: &mut Value, redactor: &mut Redactor) {
     if is_own(status) {
         return;
     }
     for pointer in ["/state/terminated/message", "/lastState/terminated/message"] {
         if let Some(message) = status.pointer_mut(pointer) {
-            hide(message, hidden);
+            hide(message, redactor);
         }
     }
 }
@@ -183,34 +186,38 @@ fn is_own(container: &Value) -> bool {
     OWN_CONTAINERS.iter().any(|name| container["name"] == *name)
 }
 
-/// Replaces a file in a ConfigMap with its redacted content. Any file other than the chat node's
-/// configuration is redacted entirely.
-fn redact_config_file(name: &str, file: &mut Value, hidden: &mut Redactor) {
+/// Redacts one file of a ConfigMap in place.
+///
+/// In the chat node's configuration file, only private values are redacted. Any other file is redacted
+/// entirely.
+fn redact_config_file(name: &str, file: &mut Value, redactor: &mut Redactor) {
     let parsed = file.as_str().and_then(|text| serde_yaml::from_str::<Value>(text).ok());
     match parsed.filter(|parsed| name == names::CONFIG_FILE && parsed.is_object()) {
         Some(parsed) => {
             *file = parsed;
-            redact(file, hidden);
+            redact(file, redactor);
         }
-        None => hide(file, hidden),
+        None => hide(file, redactor),
     }
 }
 
-fn redact_all_but_safe_fields(value: &mut Value, hidden: &mut Redactor) {
+fn redact_all_but_safe_fields(value: &mut Value, redactor: &mut Redactor) {
     match value {
-        Value::String(_) => hide(value, hidden),
-        Value::Array(values) => values.iter_mut().for_each(|value| redact_all_but_safe_fields(value, hidden)),
+        Value::String(_) => hide(value, redactor),
+        Value::Array(values) => {
+            values.iter_mut().for_each(|value| redact_all_but_safe_fields(value, redactor))
+        }
         Value::Object(fields) => {
             for (field, value) in fields {
                 match field.as_str() {
                     // Redact numbers here too, since a PIN may be written as a number.
-                    "value" | "args" | "command" | "volumeAttributes" | "options" => hide(value, hidden),
-                    "annotations" => redact_annotations(value, hidden),
+                    "value" | "args" | "command" | "volumeAttributes" | "options" => hide(value, redactor),
+                    "annotations" => redact_annotations(value, redactor),
                     // As an object, this is a volume source that only selects keys. A user-defined
                     // `secret: text` is still redacted.
                     "secret" | "projected" if value.is_object() => {}
                     field if SAFE_FIELDS.contains(&field) => {}
-                    _ => redact_all_but_safe_fields(value, hidden),
+                    _ => redact_all_but_safe_fields(value, redactor),
                 }
             }
         }
@@ -218,12 +225,12 @@ fn redact_all_but_safe_fields(value: &mut Value, hidden: &mut Redactor) {
     }
 }
 
-fn hide(value: &mut Value, hidden: &mut Redactor) {
+fn hide(value: &mut Value, redactor: &mut Redactor) {
     match value {
-        Value::Array(values) => return values.iter_mut().for_each(|value| hide(value, hidden)),
-        Value::Object(fields) => return fields.values_mut().for_each(|value| hide(value, hidden)),
-        Value::String(text) if !text.is_empty() => hidden.add(text),
-        Value::Number(number) => hidden.add(&number.to_string()),
+        Value::Array(values) => return values.iter_mut().for_each(|value| hide(value, redactor)),
+        Value::Object(fields) => return fields.values_mut().for_each(|value| hide(value, redactor)),
+        Value::String(text) if !text.is_empty() => redactor.add(text),
+        Value::Number(number) => redactor.add(&number.to_string()),
         _ => return,
     }
     *value = REDACTED.into();

@@ -51,8 +51,8 @@ const SAFE_FIELDS: [&str; 40] = [
     "webs",
     "why",
 ];
-/// Log levels whose entries are dropped, because libraries log the data that they send and receive at these
-/// levels.
+/// Log levels whose entries are dropped from the report. At these levels, libraries log the data that they
+/// send and receive.
 const VERBOSE_LEVELS: [&str; 2] = ["DEBUG", "TRACE"];
 const LEVELS: [&str; 5] = ["ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 /// Marker at the start of a Valkey or Redis crash report, which contains commands and memory contents.
@@ -60,11 +60,13 @@ const STORE_CRASH_MARKER: &str = "BUG REPORT START";
 /// Minimum length of a private value that is searched for in logs. Shorter values would also match ordinary
 /// words and numbers.
 const MIN_PRIVATE_VALUE_BYTES: usize = 4;
-/// Maximum number of characters that the operator quotes from a container's last log line.
+/// Maximum number of characters of a container's last log line that the operator copies into a status
+/// message.
 const MAX_QUOTED_CHARS: usize = 300;
 
-/// Redacts logs and messages. Remembers the values that were redacted in objects, so that they are also
-/// removed from text.
+/// Redacts logs and status messages.
+///
+/// It remembers the private values found in Kubernetes objects, and removes those values from text as well.
 pub(super) struct Redactor {
     values: BTreeSet<String>,
     /// Values that are never redacted, because the report shows them anyway.
@@ -108,7 +110,7 @@ impl Redactor {
         let is_verbose = log.lines().filter_map(parse_level).any(|level| VERBOSE_LEVELS.contains(&level));
         for line in log.lines().skip(first_entry.filter(|_| is_verbose).unwrap_or_default()) {
             if line.contains(STORE_CRASH_MARKER) {
-                return cleaned + "The store has crashed. Its report: " + REDACTED + "\n";
+                return cleaned + "The store crashed. Crash report: " + REDACTED + "\n";
             }
             let is_panic = line.contains("panicked at");
             // Continuation lines have no level, and are dropped or kept along with their entry.
@@ -138,8 +140,10 @@ fn parse_level(line: &str) -> Option<&'static str> {
     LEVELS.into_iter().find(|level| *level == word)
 }
 
-/// Converts a JSON log entry to the text format. Private fields come first, so that truncating the line also
-/// removes an accompanying `reason`, which is then private too.
+/// Converts a JSON log entry to the text format.
+///
+/// Private fields are written first. Redaction truncates the line at the first private field, so it also
+/// removes a `reason` that may be private too.
 fn json_entry_to_text(mut fields: Map<String, Value>) -> String {
     if let Some(Value::Object(inner)) = fields.remove("fields") {
         fields.extend(inner);
@@ -153,8 +157,10 @@ fn json_entry_to_text(mut fields: Map<String, Value>) -> String {
     fields.iter().fold(head, |line, (name, value)| format!("{line} {name}={value}"))
 }
 
-/// Truncates a line at its first `name=value` field that is neither numeric nor known to be harmless. The
-/// whole rest of the line is redacted, because the end of a value cannot be determined.
+/// Redacts a log line from its first private `name=value` field to the end.
+///
+/// A field is private unless it is numeric or listed in [`SAFE_FIELDS`]. The whole rest of the line is
+/// redacted, because the end of a value cannot be determined.
 fn without_private_fields(line: &str) -> String {
     let is_private = |equals: &usize| {
         let name = line[..*equals].rsplit(' ').next().unwrap_or_default();

@@ -19,8 +19,10 @@ use serde::Serialize;
 
 use crate::plugin::{installation, room::Room};
 
-/// Condition types for which `True` is the healthy state. Any other condition is reported as a finding,
-/// including unknown types from a later operator version.
+/// Condition types for which `True` is the healthy state.
+///
+/// Conditions of all other types are always shown to the user, including unknown types from a later operator
+/// version.
 const POSITIVE_CONDITIONS: [&str; 5] = [READY, ROLLED_OUT, STORE_REACHABLE, BACKED_UP, RESTORED];
 /// Condition reasons for states that are intentional or harmless. They are reported as notes instead of
 /// problems.
@@ -36,8 +38,8 @@ const HARMLESS_REASONS: [&str; 8] = [
 ];
 /// Condition reasons that indicate a routine change in progress.
 const ROUTINE_CHANGE_REASONS: [&str; 5] = [ROLLING, RECONFIGURING, CHANGING_MEMBERS, GROWING, BOOTSTRAPPING];
-/// Minimum length of a message suffix that counts as a repetition of an earlier message. Shorter suffixes may
-/// match by coincidence.
+/// Minimum length of a repeated message suffix that is replaced with "see above". Shorter suffixes may match
+/// by coincidence.
 const MIN_REPEATED_SUFFIX_BYTES: usize = 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -51,7 +53,7 @@ pub(super) enum Severity {
 pub(super) struct Finding {
     pub(super) severity: Severity,
     pub(super) reason: String,
-    /// Describes the finding and how to fix it.
+    /// Description of the problem or note, including how to fix it.
     pub(super) message: String,
     /// The conditions that this finding is based on, such as `Ready=False`.
     pub(super) conditions: Vec<String>,
@@ -71,8 +73,8 @@ impl Finding {
     }
 }
 
-/// Returns a finding if the room's status is detectably out of date, with respect to either the spec or the
-/// pods.
+/// Checks whether the room's status is out of date compared with its spec or its pods. Returns a problem to
+/// report if it is.
 pub(super) fn staleness(room: &Room, pods: Option<&[Pod]>) -> Option<Finding> {
     let status = &room.status;
     let is_ready =
@@ -81,7 +83,7 @@ pub(super) fn staleness(room: &Room, pods: Option<&[Pod]>) -> Option<Finding> {
         "no operator has reported on this room yet".to_owned()
     } else if !room.is_observed() {
         format!(
-            "no operator has seen the current spec: the status is that of generation {}, and the spec has {}",
+            "no operator has observed the current spec: the status is for generation {}, but the spec is at generation {}",
             status.observed_generation,
             room.object.metadata.generation.unwrap_or_default()
         )
@@ -92,18 +94,18 @@ pub(super) fn staleness(room: &Room, pods: Option<&[Pod]>) -> Option<Finding> {
         let is_changing =
             room.true_condition(RECONCILING).is_some() && serving().any(|row| is_ready(pods, &row.pod));
         let gone = serving().find(|row| !is_changing && !is_ready(pods, &row.pod))?;
-        format!("the status says that node {} serves, but its pod is missing or not ready", gone.pod)
+        format!("the status lists node {} as serving, but its pod is missing or not ready", gone.pod)
     };
     let message = format!(
-        "{why}. If that lasts, see {}, and whether an operator runs and watches this namespace: `kubectl get pods \
-         --all-namespaces --selector {}`",
+        "{why}. If this persists, run {}, and check that an operator is running and watches this namespace: `kubectl \
+         get pods --all-namespaces --selector {}`",
         kubectl_command(&room.namespace(), &format!("events --for chatroom/{}", room.name())),
         installation::selector()
     );
     Some(Finding::problem("StatusIsStale", message))
 }
 
-/// Returns the findings for a room's status, with problems before notes.
+/// Returns the problems and notes derived from a room's status, with problems first.
 pub(super) fn for_room(room: &Room) -> Vec<Finding> {
     let mut conditions: Vec<_> =
         room.status.conditions.iter().filter(|condition| !is_good(condition)).collect();
@@ -150,8 +152,8 @@ fn severity(condition: &Condition, room: &Room) -> Severity {
     if is_harmless || HARMLESS_REASONS.contains(&reason) { Severity::Note } else { Severity::Problem }
 }
 
-/// Merges a condition into an existing finding if one message contains the other. Otherwise adds a new
-/// finding.
+/// Adds a finding for `condition`. If an existing finding has an overlapping message, merges the condition
+/// into that finding instead.
 fn add_condition(findings: &mut Vec<Finding>, condition: &Condition, severity: Severity) {
     let Condition { type_, status, reason, message, last_transition_time, .. } = condition;
     let label = format!("{type_}={status}");
@@ -199,13 +201,14 @@ fn shorten_repetitions(findings: &mut [Finding]) {
     }
 }
 
-/// Returns a finding if the room is ready but tolerates fewer failures than its spec declares. No condition
-/// reports this state.
+/// Returns a problem to report if the room is ready but tolerates fewer failures than its spec declares.
+///
+/// No status condition covers this state.
 fn lost_redundancy(room: &Room) -> Option<Finding> {
     room.true_condition(READY).filter(|_| room.true_condition(RECONCILING).is_none())?;
     let guarantees = room.status.guarantees.as_ref()?;
     let since = guarantees.redundancy_lost_since.as_ref()?.0;
-    let message = "the room survives fewer failures than it declares: a node is catching up, or several share a \
-                   Kubernetes node. If that lasts, give each node a Kubernetes node of its own";
+    let message = "the room tolerates fewer failures than declared: a chat node is catching up, or several chat nodes \
+                   share a Kubernetes node. If this persists, run each chat node on a separate Kubernetes node";
     Some(Finding { since: Some(since), ..Finding::problem("RedundancyLost", message.into()) })
 }

@@ -32,7 +32,7 @@ pub struct Options {
 pub(super) struct Overview {
     room: String,
     namespace: String,
-    /// Whether the room is healthy, meaning that no finding has the severity `Problem`.
+    /// Whether the room is healthy: no finding has the severity `Problem`.
     healthy: bool,
     /// Whether `status` is known to be out of date.
     stale: bool,
@@ -45,7 +45,7 @@ pub(super) struct Overview {
     now: Timestamp,
 }
 
-/// A chat node's row from the room's status, extended with details from its pod.
+/// A chat node's entry in the room's status, combined with details from its pod.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Node {
@@ -67,9 +67,9 @@ impl Overview {
     /// Builds the overview of a room. `pods` contains the pods of its chat nodes, or is `None` if they could
     /// not be listed.
     pub(super) fn new(room: &Room, pods: Option<&[Pod]>, now: Timestamp) -> Self {
-        let staleness = findings::staleness(room, pods);
-        let stale = staleness.is_some();
-        let findings: Vec<_> = staleness.into_iter().chain(findings::for_room(room)).collect();
+        let stale_finding = findings::staleness(room, pods);
+        let stale = stale_finding.is_some();
+        let findings: Vec<_> = stale_finding.into_iter().chain(findings::for_room(room)).collect();
         let node = |row: &NodeSummary| {
             let pod = pods.unwrap_or_default().iter().find(|pod| pod.name_any() == row.pod);
             let containers = pod.and_then(|pod| pod.status.as_ref()?.container_statuses.as_ref());

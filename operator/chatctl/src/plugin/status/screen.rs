@@ -33,7 +33,7 @@ impl Overview {
     fn headline(&self) -> String {
         let problems = self.findings.iter().filter(|finding| finding.severity == Severity::Problem).count();
         let state = match problems {
-            _ if self.stale => "Unknown, the status below is out of date".to_owned(),
+            _ if self.stale => "Unknown (the status below is out of date)".to_owned(),
             0 => format!("{}, no problems", self.status.summary),
             _ => format!("{}, {}", self.status.summary, count(problems, "problem")),
         };
@@ -53,7 +53,7 @@ impl Overview {
         let level = status.feature_level.map(|level| format!(", feature level {level}")).unwrap_or_default();
         let failover = status.last_failover.as_ref().map(|failover| {
             let (shards, pause) = (count(failover.shards.len(), "shard"), failover.leaderless_milliseconds);
-            format!("{}: {shards} of {} had no leader for {pause} ms", time(failover.at.0), failover.from)
+            format!("{}: {shards} led by {} had no leader for {pause} ms", time(failover.at.0), failover.from)
         });
         let last_backup = status.last_backup.as_ref();
         let others: Vec<_> =
@@ -65,14 +65,14 @@ impl Overview {
             (
                 "Autoscaler",
                 status.autoscaling.as_ref().map(|last| {
-                    format!("{} to {} nodes at {}: {}", last.from, last.to, time(last.at.0), last.reason)
+                    format!("from {} to {} nodes at {}: {}", last.from, last.to, time(last.at.0), last.reason)
                 }),
             ),
             ("Clients", ready.map(|ready| ready.message.trim_start_matches("clients ").to_owned())),
             ("Guarantees", status.guarantees.as_ref().map(durability)),
             ("Survives", status.guarantees.as_ref().map(tolerance)),
             ("Last failover", failover),
-            ("Backups", Some(self.schedule().unwrap_or_else(|| "none are taken: set spec.backup".into()))),
+            ("Backups", Some(self.schedule().unwrap_or_else(|| "not configured: set spec.backup".into()))),
             (
                 "History",
                 status.history.as_ref().map(|history| format!("{} of {}", history.size, history.max_size)),
@@ -91,7 +91,8 @@ impl Overview {
             ("Next backup", status.next_backup_at.as_ref().map(|at| time(at.0))),
             (
                 "Other backups",
-                (!others.is_empty()).then(|| format!("of earlier rooms or histories: {}", others.join(", "))),
+                (!others.is_empty())
+                    .then(|| format!("from earlier rooms or log histories: {}", others.join(", "))),
             ),
             ("Restored from", status.restore.as_ref().and_then(|restore| restore.backup.clone())),
         ]
@@ -102,20 +103,20 @@ impl Overview {
         let store = only_field(&settings["store"]).map(|(kind, _)| format!(", {kind} store"));
         let shards = settings["shards"]
             .as_u64()
-            .map(|shards| format!(", {} and the directory", count(shards, "shard")));
+            .map(|shards| format!(", {} plus the directory shard", count(shards, "shard")));
         Some(format!("{mode}{}{}", store.unwrap_or_default(), shards.unwrap_or_default()))
     }
 
     fn schedule(&self) -> Option<String> {
         let backup = &self.spec["backup"];
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let place = match only_field(&backup["to"])? {
+        let location = match only_field(&backup["to"])? {
             ("s3", s3) => format!("s3://{}/{}", text(&s3["bucket"]), text(&s3["prefix"]).trim_matches('/')),
             (kind, volume) => format!("{kind} {}", text(&volume["claimName"])),
         };
         let suspended = if backup["suspend"] == true { ", suspended" } else { "" };
         Some(format!(
-            "to {place} at \"{}\" ({}){suspended}",
+            "to {location} on schedule \"{}\" ({}){suspended}",
             text(&backup["schedule"]),
             text(&backup["timeZone"])
         ))
@@ -196,11 +197,11 @@ fn durability(guarantees: &Guarantees) -> String {
     let kept = match guarantees.durability {
         Some(Durability::QuorumFsync) => "is on a majority of disks",
         Some(Durability::LocalFsync) => "is on the disk of one host",
-        Some(Durability::BestEffort) => "is on a disk within about a second",
+        Some(Durability::BestEffort) => "is written to disk within about a second",
         Some(Durability::Memory) => "is only in the store's memory",
         None => "is as durable as the store, which has not reported yet",
     };
-    format!("one order in each channel; an acknowledged message {kept}")
+    format!("total order per channel; an acknowledged message {kept}")
 }
 
 fn tolerance(guarantees: &Guarantees) -> String {

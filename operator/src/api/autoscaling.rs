@@ -20,15 +20,16 @@ pub const WAITING_PERCENT_RANGE: std::ops::RangeInclusive<f64> = 0.001..=50.0;
 #[schemars(extend("x-kubernetes-validations" = [
     {
         "rule": "self.minReplicas <= self.maxReplicas",
-        "message": "minReplicas is larger than maxReplicas"
+        "message": "minReplicas must not be greater than maxReplicas"
     },
     {
         "rule": "has(self.objective) || has(self.connectionsPerNode) || has(self.deliveriesPerNode) || has(self.cpuPerNode)",
-        "message": "set an objective, such as {waitingPercent: 0.1}, or the load that a node has on average: connectionsPerNode, deliveriesPerNode, cpuPerNode or several"
+        "message": "set an objective, such as {waitingPercent: 0.1}, or at least one per-node target: connectionsPerNode, deliveriesPerNode or cpuPerNode"
     }
 ]))]
 pub struct Autoscaling {
-    /// Minimum number of nodes. A stateful room never has fewer nodes than `tolerate` requires.
+    /// Minimum number of chat nodes. A stateful room never has fewer nodes than its fault tolerance
+    /// (`tolerate`) requires.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 10_000))]
     pub min_replicas: u32,
@@ -37,8 +38,9 @@ pub struct Autoscaling {
     #[schemars(range(min = 1, max = 10_000))]
     pub max_replicas: u32,
 
-    /// Service level objective. The autoscaler derives the required headroom from it, assuming
-    /// `node.maxConnections` per node. If per-node targets are also set, the larger node count is used.
+    /// Service level objective from which the autoscaler calculates how much spare capacity to keep. Each
+    /// node is assumed to hold `node.maxConnections` clients. If per-node targets are also set, the larger
+    /// node count is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objective: Option<ScalingObjective>,
 
@@ -59,20 +61,20 @@ pub struct Autoscaling {
     #[schemars(schema_with = "shared_schemas::quantity")]
     pub cpu_per_node: Option<IntOrString>,
 
-    /// Latency limit in milliseconds. The room scales up while most nodes exceed it when processing client
-    /// input (99th percentile), because they are busy or starved of CPU. This limit never triggers a
-    /// scale-down, so also set a target.
+    /// Maximum 99th-percentile delay in processing client input, in milliseconds. The room scales up while
+    /// most nodes exceed it, for example because they are starved of CPU. This limit never triggers a
+    /// scale-down, so also set a per-node target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 60_000))]
     pub max_delay_milliseconds: Option<u32>,
 
-    /// Forecast horizon for predictive scaling, such as 1m; at most 1h. The room scales up for the load
-    /// forecast this far ahead, so set it to a node's startup time. Forecasts are used only while earlier
-    /// ones were accurate.
+    /// How far ahead the autoscaler forecasts the load, such as 1m; at most 1h. Set it to a node's startup
+    /// time, so that new nodes are ready when the load arrives. Forecasts are used only if recent forecasts
+    /// were accurate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub look_ahead: Option<DurationText>,
 
-    /// Weekly time windows with a higher minimum than `minReplicas`.
+    /// Weekly time windows during which the minimum number of nodes is higher than `minReplicas`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 50))]
     pub schedule: Vec<ScheduledMinimum>,
@@ -82,11 +84,11 @@ pub struct Autoscaling {
     #[schemars(range(max = 1_000))]
     pub headroom_percent: u32,
 
-    /// How long the load must require more nodes before the room scales up, such as 30s; at most 1h.
+    /// How long the load must stay high before the room scales up, such as 30s; at most 1h.
     #[serde(default = "zero_duration")]
     pub scale_up_after: DurationText,
 
-    /// How long the load must allow fewer nodes before the room scales down, such as 5m; at most 1h.
+    /// How long the load must stay low before the room scales down, such as 5m; at most 1h.
     #[serde(default = "five_minutes")]
     pub scale_down_after: DurationText,
 
@@ -100,12 +102,13 @@ pub struct Autoscaling {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScalingObjective {
-    /// Maximum percentage of time that clients may spend waiting for a connection slot, such as 0.1.
+    /// Maximum percentage of time that clients may spend waiting to connect because the nodes are full, such
+    /// as 0.1.
     #[schemars(range(min = *WAITING_PERCENT_RANGE.start(), max = *WAITING_PERCENT_RANGE.end()))]
     pub waiting_percent: f64,
 
-    /// Number of nodes that may fail while the rest still have capacity for all clients. Defaults to the
-    /// number that a stateful room tolerates, and to 0 in a stateless room.
+    /// Number of node failures for which spare capacity is reserved. Defaults to `tolerate.nodeFailures` in a
+    /// stateful room, and to 0 in a stateless room.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 100))]
     pub node_failures: Option<u32>,
@@ -165,15 +168,15 @@ fn five_minutes() -> DurationText {
     DurationText("5m".into())
 }
 
-/// The latest decision of the built-in autoscaler that changed the number of nodes, or would have in a dry
-/// run.
+/// The latest scale-up or scale-down decision of the built-in autoscaler. In a dry run, the decision is
+/// reported but not applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScalingDecision {
     pub at: Time,
     /// Number of nodes before the decision.
     pub from: i32,
-    /// Number of nodes that the load requires.
+    /// Number of nodes that the autoscaler decided on.
     pub to: i32,
     /// One-line explanation of the decision.
     pub reason: String,

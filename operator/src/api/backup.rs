@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{CaSource, DurationText, Resources, SecretSource};
 
-/// Settings for scheduled online backups, which are stored under NAMESPACE/ROOM at the destination. The
-/// BackedUp condition is true while the last successful backup is recent enough for the schedule. Changes do
-/// not restart the nodes.
+/// Settings for scheduled backups of a running room.
+///
+/// Backups are stored under NAMESPACE/ROOM at the destination. The BackedUp condition is true while the last
+/// successful backup is recent enough for the schedule. Changing these settings does not restart the nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Backup {
@@ -25,7 +26,7 @@ pub struct Backup {
     #[schemars(length(min = 1, max = 200))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": r"self.matches('^\\s*(@.+|\\S+(\\s+\\S+){4})\\s*$')",
-        "message": "write five fields, without seconds: minute, hour, day of the month, month, day of the week, such as \"0 3 * * *\""
+        "message": "must be a cron expression with five fields (minute, hour, day of the month, month, day of the week) and no seconds, such as \"0 3 * * *\""
     }]))]
     pub schedule: String,
 
@@ -38,18 +39,20 @@ pub struct Backup {
     #[serde(default)]
     pub suspend: bool,
 
-    /// Number of backups to retain. Lowering this or keepFor takes effect after chat.deletionGracePeriod.
-    /// Backups of lost data, or of an earlier room with the same name, are never deleted.
+    /// Number of backups to retain. Lowering `keep` or `keepFor` takes effect only after
+    /// `chat.deletionGracePeriod`. Backups from before a data loss, or from an earlier room with the same
+    /// name, are never deleted.
     #[serde(default = "default_keep")]
     #[schemars(range(min = 1, max = 100_000))]
     pub keep: u32,
 
-    /// Backups younger than this duration, such as 30d, are retained even if they exceed `keep`.
+    /// Minimum time for which each backup is retained, such as 30d, even if there are more than `keep`
+    /// backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_for: Option<DurationText>,
 
-    /// Encrypts backups with public keys, so that the room itself cannot read them. If omitted, backups are
-    /// not encrypted.
+    /// Public-key encryption of the backups. The room has no private key, so it cannot read them. If omitted,
+    /// backups are not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<BackupEncryption>,
 
@@ -69,7 +72,7 @@ pub struct Backup {
 // rule, which would leak the private key.
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "self.recipients.all(key, !key.matches('(?i)AGE-SECRET-KEY-|AGE-PLUGIN-|PRIVATE KEY-----'))",
-    "message": "recipients has a private key, which the room must not get: write its public key (age1...), which `age-keygen -y KEY_FILE` prints"
+    "message": "recipients must not contain a private key: use the public key (age1...), which `age-keygen -y KEY_FILE` prints"
 }]))]
 pub struct BackupEncryption {
     /// Public keys, such as age1..., as printed by `age-keygen -y`. Any of the matching private keys can
@@ -102,17 +105,17 @@ pub struct Restore {
     #[schemars(length(max = 200))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self.matches('^[-._a-zA-Z0-9]+[.]tar[.]gz([.]age)?$')",
-        "message": "write the name of the file without its folder, such as 20261225T030000Z-5f3a9c1e.tar.gz, or omit it for the newest backup"
+        "message": "must be a backup file name without a directory, such as 20261225T030000Z-5f3a9c1e.tar.gz; omit it to restore the latest backup"
     }]))]
     pub backup: Option<String>,
 
-    /// If true, the room starts empty when the backup directory is empty. Errors still block startup, and an
-    /// explicitly named backup must exist.
+    /// If true, the room starts empty when no backups are found. Any other error still blocks startup, and a
+    /// backup that is selected by name must exist.
     #[serde(default)]
     pub optional: bool,
 
-    /// Source of the private key for an encrypted backup: an `age-keygen` file with one or more keys. Only
-    /// the restore pod receives it, and the Secret need not exist before the restore.
+    /// Secret with the private key for an encrypted backup, as an `age-keygen` file with one or more keys.
+    /// Only the restore pod receives the key. The Secret does not need to exist until the restore runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub private_key_from: Option<SecretSource>,
 
@@ -159,14 +162,14 @@ impl S3Bucket {
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "has(self.secretName) || has(self.serviceAccountName)",
-    "message": "set secretName, a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or serviceAccountName, a ServiceAccount with a role"
+    "message": "S3 credentials are required: set secretName (a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY) or serviceAccountName (a ServiceAccount with an IAM role)"
 }]))]
 pub struct S3Bucket {
     /// Name of the bucket, which must exist.
     #[schemars(length(min = 1, max = 255))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self.matches('^[-._a-zA-Z0-9]+$')",
-        "message": "write the name of the bucket alone: a folder belongs in prefix, the address of a server in endpoint"
+        "message": "must be only the bucket name: put a path in prefix, and the server's URL in endpoint"
     }]))]
     pub bucket: String,
 
@@ -175,7 +178,7 @@ pub struct S3Bucket {
     #[schemars(length(max = 512))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self.matches('^[-._=/a-zA-Z0-9]*$')",
-        "message": "a prefix consists of letters, digits, '/', '-', '_', '=' and '.'"
+        "message": "must contain only letters, digits, '/', '-', '_', '=' and '.'"
     }]))]
     pub prefix: Option<String>,
 
@@ -184,7 +187,7 @@ pub struct S3Bucket {
     #[schemars(length(max = 512))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self.matches('^https?://[^/@ ]+(/[^ ]*)?$')",
-        "message": "write https://HOST or http://HOST:PORT, without credentials"
+        "message": "must be a URL of the form https://HOST or http://HOST:PORT, without credentials"
     }]))]
     pub endpoint: Option<String>,
 
@@ -195,8 +198,8 @@ pub struct S3Bucket {
     pub region: Option<String>,
 
     /// Name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become
-    /// environment variables, so it can also set HTTPS_PROXY, for example. It is never exposed to the chat
-    /// nodes.
+    /// environment variables, so it can also set HTTPS_PROXY, for example. The Secret is never exposed to the
+    /// chat nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
@@ -212,7 +215,7 @@ pub struct S3Bucket {
     #[schemars(length(max = 512))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self.matches('^https://[^/@ ]+(/[^ ]*)?$')",
-        "message": "write https://HOST, such as https://sts.eu-central-1.amazonaws.com"
+        "message": "must be a URL of the form https://HOST, such as https://sts.eu-central-1.amazonaws.com"
     }]))]
     pub sts_endpoint: Option<String>,
 
@@ -251,16 +254,18 @@ pub struct LastBackup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub destination: Option<String>,
 
-    /// Reason why expired backups could not be deleted, if any.
+    /// Error that prevented the deletion of expired backups, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_deleted: Option<String>,
 
-    /// Latest backup of each other room or data set found in the same directory.
+    /// Backups in the same directory that belong to another room, or to earlier data of this room. Only the
+    /// latest backup of each is listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<OtherBackup>,
 }
 
-/// A backup in the same directory that belongs to a different room, or to different data of this room.
+/// A backup that is in the room's backup directory, but belongs to another room or to earlier data of this
+/// room.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct OtherBackup {
@@ -275,6 +280,8 @@ pub struct OtherBackup {
 }
 
 impl OtherBackup {
+    /// Converts the backups that a Job reported to their status form. Skips backups with an invalid
+    /// timestamp.
     pub fn from_report(others: Vec<ListedBackup>) -> Vec<Self> {
         let convert = |ListedBackup { name, taken_at, bytes, .. }| {
             Some(Self { name, taken_at: Time(taken_at.parse().ok()?), bytes })
@@ -294,8 +301,8 @@ pub struct RestoreResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
 
-    /// Latest backup of each other room or data set in the same directory. Set only if the restore defaulted
-    /// to the latest backup.
+    /// Backups in the same directory that belong to another room or to other data; only the latest of each is
+    /// listed. Set only if `spec.restore.backup` was omitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<OtherBackup>,
 
@@ -303,7 +310,8 @@ pub struct RestoreResult {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub began_empty: bool,
 
-    /// Whether the restored message history has yet to be sent to the nodes. Applies only with splitHistory.
+    /// Whether the message history from the backup still has to be sent to the nodes. Applies only with
+    /// `splitHistory`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub history_pending: bool,
 }

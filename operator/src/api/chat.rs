@@ -11,8 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{CaSource, DurationText, SecretSource};
 
-/// Settings of the chat service, the same on every node. Running nodes reload changes; only
-/// accounts.secretName and the provider, client and usernameClaim in accounts.oidc trigger a rollout.
+/// Settings of the chat service, the same on every node.
+///
+/// Nodes reload changes without a restart. The exceptions are `accounts.secretName` and the provider, client
+/// and `usernameClaim` in `accounts.oidc`, which trigger a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Chat {
@@ -26,7 +28,7 @@ pub struct Chat {
     #[schemars(length(min = 1, max = 300))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "!self.matches('[[:cntrl:]]')",
-        "message": "write one line without control characters"
+        "message": "must be a single line without control characters"
     }]))]
     pub contact: Option<String>,
 
@@ -45,9 +47,10 @@ pub struct Chat {
     /// Retention limits for message history.
     pub history: HistorySettings<DurationText>,
 
-    /// Grace period before deleting an account removed from its Secret, a channel that is no longer declared,
-    /// or messages beyond a lowered history limit. Reverting the change within this period preserves the
-    /// data. Defaults to 7d.
+    /// Grace period before data is deleted as a result of a configuration change. Defaults to 7d.
+    ///
+    /// It applies to accounts removed from their Secret, channels removed from `channels`, and messages
+    /// beyond a lowered history limit. Reverting the change within this period preserves the data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deletion_grace_period: Option<DurationText>,
 
@@ -71,8 +74,8 @@ pub struct Accounts {
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
-    /// Account in the `secretName` Secret whose password admits guests when `required` is set. Clients send
-    /// it as the server password.
+    /// Name of the account whose password lets guests connect when `required` is true. The account must be in
+    /// the `secretName` Secret. Guests send its password as the IRC server password.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub guests: Option<String>,
@@ -81,21 +84,21 @@ pub struct Accounts {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oidc: Option<IdentityProvider>,
 
-    /// Accounts, from the `secretName` Secret or the identity provider, that may become server operators with
-    /// OPER. Server operators can moderate every channel and disconnect users.
+    /// Accounts that may become server operators with the OPER command. They must come from the `secretName`
+    /// Secret or the identity provider. Server operators can moderate every channel and disconnect users.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
     pub operators: Vec<String>,
 
-    /// Rules that grant server operator rights to users of the identity provider. A user may be a server
-    /// operator while matching at least one rule.
+    /// Rules that select which users of the identity provider may become server operators. A user has this
+    /// right while matching at least one rule.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub operator_rules: Vec<SignInRule>,
 
-    /// How long a browser stays signed in, such as 12h. With 0s, only until the tab is closed. Defaults to
-    /// 30d.
+    /// How long a browser stays signed in, such as 12h. With 0s, the user is signed out when the tab is
+    /// closed. Defaults to 30d.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stay_signed_in: Option<DurationText>,
 
@@ -122,7 +125,7 @@ pub struct IdentityProvider {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_from: Option<SecretSource>,
 
-    /// Claim that provides the account name at the first sign-in.
+    /// Token claim that is used as the account name when a user first signs in.
     #[serde(default = "config::default_username_claim")]
     #[schemars(length(min = 1, max = 253))]
     pub username_claim: String,
@@ -138,8 +141,8 @@ pub struct IdentityProvider {
     #[schemars(length(min = 1, max = 100))]
     pub allow: Option<Vec<SignInRule>>,
 
-    /// How long the claims from a sign-in remain valid for the rules, such as 12h. The user must then sign in
-    /// with the provider again. Defaults to 7d.
+    /// How long the sign-in rules trust the claims of a user's token, such as 12h. After this time, the user
+    /// must sign in with the provider again. Defaults to 7d.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recheck_after: Option<DurationText>,
 
@@ -148,8 +151,8 @@ pub struct IdentityProvider {
     #[schemars(length(max = 100))]
     pub scopes: Vec<String>,
 
-    /// Claim that identifies a user in addition to `sub` and is stable across client IDs. Users must not be
-    /// able to choose its value. Defaults to oid for Microsoft Entra.
+    /// Token claim with a user ID that stays the same when the client ID changes. It is used in addition to
+    /// `sub`. Users must not be able to choose its value. Defaults to oid for Microsoft Entra.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub id_claim: Option<String>,
@@ -160,8 +163,8 @@ pub struct IdentityProvider {
     #[schemars(length(max = 10))]
     pub previous_issuers: Vec<String>,
 
-    /// Map from account name to the `sub` (or idClaim) value of a user. The account is linked to that user at
-    /// the next sign-in.
+    /// Links accounts to users of the identity provider. Each key is an account name, and its value is the
+    /// user's `sub` (or `idClaim`) claim. A link takes effect when that user next signs in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub links: Option<BTreeMap<String, String>>,
 }

@@ -7,35 +7,64 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 
 use super::{
     CRD_REVISIONS, ChatExperiment, ChatRoom, HasCrdRevision, crd_revision,
-    validation_rules::{experiment_rules, validation_rules},
+    validation_rules::{experiment_rules, room_rules},
 };
 
-/// A printer column for `kubectl get`, as (name, type, JSON path, description).
-type Column = (&'static str, &'static str, &'static str, &'static str);
+/// A column in the output of `kubectl get`.
+struct PrinterColumn {
+    name: &'static str,
+    type_: &'static str,
+    json_path: &'static str,
+    description: &'static str,
+}
 
-/// Printer columns of ChatRoom. Columns after the sixth appear only with `-o wide`.
-const COLUMNS: [Column; 8] = [
-    ("Mode", "string", ".status.mode", "Where the log is stored"),
-    ("Ready", "integer", ".status.readyReplicas", "Nodes that serve clients"),
-    ("Desired", "integer", ".spec.replicas", "Desired number of nodes"),
-    ("Conns", "integer", ".status.connections", "Open client connections"),
-    ("Status", "string", ".status.summary", "State of the room in one word"),
-    ("Age", "date", ".metadata.creationTimestamp", "When the room was created"),
-    ("Version", "string", ".status.version", "Version of the nodes"),
-    ("Message", "string", ".status.message", "What the room is waiting for, or where clients can connect"),
+impl PrinterColumn {
+    const fn new(
+        name: &'static str,
+        type_: &'static str,
+        json_path: &'static str,
+        description: &'static str,
+    ) -> Self {
+        Self { name, type_, json_path, description }
+    }
+}
+
+/// Columns that `kubectl get` shows for a ChatRoom.
+const ROOM_COLUMNS: [PrinterColumn; 8] = [
+    PrinterColumn::new("Mode", "string", ".status.mode", "Where the log is stored"),
+    PrinterColumn::new("Ready", "integer", ".status.readyReplicas", "Nodes that serve clients"),
+    PrinterColumn::new("Desired", "integer", ".spec.replicas", "Desired number of nodes"),
+    PrinterColumn::new("Conns", "integer", ".status.connections", "Open client connections"),
+    PrinterColumn::new("Status", "string", ".status.summary", "State of the room in one word"),
+    PrinterColumn::new("Age", "date", ".metadata.creationTimestamp", "When the room was created"),
+    PrinterColumn::new("Version", "string", ".status.version", "Version of the nodes"),
+    PrinterColumn::new(
+        "Message",
+        "string",
+        ".status.message",
+        "What the room is waiting for, or where clients can connect",
+    ),
 ];
+
+/// Number of columns that `kubectl get` shows by default. Further columns appear only with `-o wide`.
 const DEFAULT_COLUMN_COUNT: usize = 6;
 
-const EXPERIMENT_COLUMNS: [Column; 4] = [
-    ("Runs", "string", ".status.progress", "Complete runs, and all"),
-    ("Status", "string", ".status.summary", "State of the experiment in one word"),
-    ("Age", "date", ".metadata.creationTimestamp", "When the experiment was created"),
-    ("Message", "string", ".status.message", "What happens right now, or where the results are"),
+/// Columns that `kubectl get` shows for a ChatExperiment.
+const EXPERIMENT_COLUMNS: [PrinterColumn; 4] = [
+    PrinterColumn::new("Runs", "string", ".status.progress", "Completed runs out of the total"),
+    PrinterColumn::new("Status", "string", ".status.summary", "State of the experiment in one word"),
+    PrinterColumn::new("Age", "date", ".metadata.creationTimestamp", "When the experiment was created"),
+    PrinterColumn::new(
+        "Message",
+        "string",
+        ".status.message",
+        "Current step, or the location of the results",
+    ),
 ];
 
 /// Returns the ChatRoom CRD, including printer columns and object-level validation rules.
 pub fn custom_resource_definition() -> CustomResourceDefinition {
-    build_crd::<ChatRoom>(&COLUMNS, &validation_rules())
+    build_crd::<ChatRoom>(&ROOM_COLUMNS, &room_rules())
 }
 
 /// Returns the ChatExperiment CRD.
@@ -45,7 +74,10 @@ pub fn experiment_definition() -> CustomResourceDefinition {
 
 /// Returns the derived CRD of `K`, extended with printer columns, object-level validation rules and status
 /// defaults.
-fn build_crd<K: HasCrdRevision>(columns: &[Column], rules: &[ValidationRule]) -> CustomResourceDefinition {
+fn build_crd<K: HasCrdRevision>(
+    columns: &[PrinterColumn],
+    rules: &[ValidationRule],
+) -> CustomResourceDefinition {
     let mut crd = K::crd();
     for version in &mut crd.spec.versions {
         version.additional_printer_columns = Some(printer_columns(columns));
@@ -69,9 +101,12 @@ fn build_crd<K: HasCrdRevision>(columns: &[Column], rules: &[ValidationRule]) ->
     crd
 }
 
-/// Removes the parts of a schemars schema that Kubernetes does not need, recursively: unsigned integer
-/// formats (the bounds remain), `null` for optional fields (the API server prunes nulls), and defaults inside
-/// lists. Also replaces `oneOf` with a CEL rule.
+/// Recursively simplifies a schema generated by schemars for use in a CRD.
+///
+/// - Removes unsigned integer formats. The bounds remain.
+/// - Removes `null` from optional fields, because the API server prunes nulls.
+/// - Removes defaults inside lists.
+/// - Replaces `oneOf` with a CEL rule.
 fn normalize_schema(schema: &mut JSONSchemaProps) {
     if schema.format.as_deref().is_some_and(|format| format.starts_with("uint")) {
         schema.format = None;
@@ -104,10 +139,10 @@ fn remove_defaults(schema: &mut JSONSchemaProps) {
     schema.properties.iter_mut().flat_map(|properties| properties.values_mut()).for_each(remove_defaults);
 }
 
-/// Converts a `oneOf` whose alternatives each require one key into a CEL rule that exactly one of the keys is
-/// set. Returns `None` for any other schema.
+/// Returns a CEL rule that requires exactly one key to be set, as a replacement for the schema's `oneOf`.
 ///
-/// The rule replaces `oneOf` because the API server's error for `oneOf` mentions neither the keys nor a fix.
+/// Returns `None` unless each `oneOf` alternative requires a single key. The API server's own error for
+/// `oneOf` mentions neither the keys nor a fix.
 fn exactly_one_key_rule(schema: &JSONSchemaProps) -> Option<ValidationRule> {
     let required = |alternative: &JSONSchemaProps| match alternative.required.as_deref() {
         Some([key]) => Some(key.clone()),
@@ -116,7 +151,7 @@ fn exactly_one_key_rule(schema: &JSONSchemaProps) -> Option<ValidationRule> {
     let keys: Vec<_> = schema.one_of.as_ref()?.iter().map(required).collect::<Option<_>>()?;
     let has: Vec<_> = keys.iter().map(|key| format!("has(self.{key})")).collect();
     let may_be_empty = |key: &&String| {
-        schema.properties.iter().flatten().any(|(name, of)| name == *key && of.required.is_none())
+        schema.properties.iter().flatten().any(|(name, field)| name == *key && field.required.is_none())
     };
     let example = keys.iter().find(may_be_empty).map(|key| format!(", for example `{key}: {{}}`"));
     Some(ValidationRule {
@@ -134,14 +169,14 @@ fn join_with_and(words: &[String]) -> String {
     }
 }
 
-fn printer_columns(columns: &[Column]) -> Vec<CustomResourceColumnDefinition> {
-    let column = |(at, (name, type_, path, description)): (usize, &Column)| CustomResourceColumnDefinition {
-        name: (*name).into(),
-        type_: (*type_).into(),
-        json_path: (*path).into(),
-        description: Some((*description).into()),
-        priority: (at >= DEFAULT_COLUMN_COUNT).then_some(1),
+fn printer_columns(columns: &[PrinterColumn]) -> Vec<CustomResourceColumnDefinition> {
+    let definition = |(index, column): (usize, &PrinterColumn)| CustomResourceColumnDefinition {
+        name: column.name.into(),
+        type_: column.type_.into(),
+        json_path: column.json_path.into(),
+        description: Some(column.description.into()),
+        priority: (index >= DEFAULT_COLUMN_COUNT).then_some(1),
         format: None,
     };
-    columns.iter().enumerate().map(column).collect()
+    columns.iter().enumerate().map(definition).collect()
 }

@@ -18,23 +18,24 @@ use serde_json::{Value, json};
 use super::{ChatExperiment, ChatRoom};
 use crate::build::hash;
 
-/// Name of the status field that lists the CRD's revisions.
+/// Name of the status field that lists the schema revisions that the installed CRD supports.
 pub const CRD_REVISIONS: &str = "crdRevisions";
 
 /// Value of `status.crdRevisions`. The keys are the schema hashes that the installed CRD supports, and every
 /// value is `true`.
 pub type CrdRevisions = BTreeMap<String, bool>;
 
-/// A custom resource whose status carries a hash of the CRD's schema (its revision), so that the operator can
-/// detect an outdated CRD.
+/// A custom resource that lets the operator detect an outdated CRD.
+///
+/// The resource's status contains a hash of the CRD's schema, called the revision.
 pub trait HasCrdRevision:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + CustomResourceExt + Clone + DeserializeOwned
 {
-    /// CRD revisions of released operator versions, which also work with the current CRD. The compatibility
-    /// tests report any missing revision.
+    /// Schema hashes of the CRDs of released operator versions. The current CRD lists them, so that those
+    /// versions keep working with it. The compatibility tests fail if a hash is missing.
     const RELEASED_REVISIONS: &[&str];
 
-    /// Returns the CRD revision that this operator version requires.
+    /// Returns the hash of the CRD schema that this operator version requires.
     fn revision() -> &'static str;
 
     /// Returns `status.crdRevisions`, or `None` if the object has no status.
@@ -45,8 +46,8 @@ pub trait HasCrdRevision:
         self.revisions().is_some_and(|revisions| revisions.contains_key(Self::revision()))
     }
 
-    /// Serializes `status` for a server-side apply and adds the current revision, so that an outdated CRD
-    /// rejects the write.
+    /// Serializes `status` for a server-side apply, adding the schema hash that this operator requires. The
+    /// API server rejects the write if the installed CRD is outdated.
     fn status_with_revision(status: impl Serialize) -> Value {
         let mut status = json!(status);
         status[CRD_REVISIONS] = json!({Self::revision(): true});
@@ -90,12 +91,12 @@ pub(super) fn schema<K: HasCrdRevision>() -> JSONSchemaProps {
     };
     let revisions = K::RELEASED_REVISIONS.iter().copied().chain([K::revision()]);
     let revisions = revisions.map(|name| (name.to_owned(), field("boolean", json!(true), "Always true.")));
-    let description = "Set by the API server. An operator that misses its revision here is newer than the CRD, and \
-                       changes nothing.";
+    let description = "Schema revisions that the installed CRD supports. Set by the API server. If an operator's \
+                       revision is not listed, the CRD is outdated and that operator makes no changes.";
     JSONSchemaProps { properties: Some(revisions.collect()), ..field("object", json!({}), description) }
 }
 
-/// Computes the revision of a CRD: `r` followed by the first 8 characters of the hash of its field structure.
+/// Returns the revision of a CRD's schema: `r` followed by an 8-character hash of its fields.
 fn revision_of(crd: &CustomResourceDefinition) -> String {
     let schemas =
         crd.spec.versions.iter().filter_map(|version| version.schema.as_ref()?.open_api_v3_schema.as_ref());
@@ -119,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn revision_follows_the_fields_and_not_their_descriptions() {
+    fn revision_depends_on_fields_but_not_on_descriptions() {
         let changed = |pointer: &str, change: fn(&mut Value)| {
             let mut crd = json!(ChatRoom::crd());
             let pointer = format!("/spec/versions/0/schema/openAPIV3Schema/properties/{pointer}");

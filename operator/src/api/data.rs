@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RoomData {
-    /// ID of the data in the store. It is part of the backup names. Unset below feature level 5.
+    /// Unique ID of the room's data, which is also part of the backup file names. Unset if
+    /// `status.featureLevel` is below 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
 
-    /// Room identity under which the data is kept in the store.
+    /// Room ID under which the store keeps the data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
 
@@ -20,7 +21,7 @@ pub struct RoomData {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub events: Option<u64>,
 
-    /// Time at which this data replaced lost data.
+    /// Time at which the room started over with this data after a data loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_at: Option<Time>,
 }

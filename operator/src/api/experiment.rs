@@ -18,17 +18,17 @@ use super::{Arm, DurationText, NodeStartupTime, Resources, shared_schemas};
     shortname = "chatexp",
     status = "ChatExperimentStatus",
     derive = "PartialEq",
-    doc = "An autoscaling experiment: several rooms that scale in different ways get the same load, one after the other. A change of the spec starts it again."
+    doc = "An experiment that compares scaling strategies by running the same load against several rooms in sequence. Changing the spec restarts the experiment."
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ChatExperimentSpec {
-    /// ChatRoom spec shared by all arms. `node.maxConnections` is required. The mode defaults to `stateless`
-    /// with a managed store.
+    /// Base ChatRoom spec for all configurations in `arms`. `node.maxConnections` is required. The mode
+    /// defaults to `stateless` with a managed store.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "shared_schemas::any_object")]
     pub room: Map<String, Value>,
 
-    /// Client load to generate. Every arm gets the same load.
+    /// Client load to generate. Every room in the experiment gets the same load.
     pub load: Load,
 
     /// Faults that are injected into every room at given times.
@@ -36,7 +36,7 @@ pub struct ChatExperimentSpec {
     #[schemars(length(max = 100))]
     pub faults: Vec<Fault>,
 
-    /// Room configurations to compare.
+    /// Room configurations to compare (the arms of the experiment).
     #[schemars(length(min = 1, max = 50))]
     pub arms: Vec<Arm>,
 
@@ -44,18 +44,18 @@ pub struct ChatExperimentSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slo: Option<Slo>,
 
-    /// Number of times that each arm runs.
+    /// Number of times that each configuration in `arms` is run.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 100))]
     pub repeats: u32,
 
-    /// Random seed of the first repeat. Each further repeat increments it by one. All arms use the same
-    /// seeds.
+    /// Random seed of the first repetition. Each further repetition increments the seed by one. All
+    /// configurations in `arms` use the same seeds.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub seed: u32,
 
-    /// Initial state of the rooms. `warm` (default): scaled by their autoscalers for the initial load, with
-    /// its clients connected. `cold`: at their minimum size, with no clients.
+    /// State of each room when its run starts. With `warm` (default), the room is already scaled for the
+    /// initial load and its clients are connected. With `cold`, the room has its minimum size and no clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begin: Option<InitialState>,
 
@@ -81,14 +81,14 @@ pub enum InitialState {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Slo {
-    /// Latency objective: in each second, 99 % of the messages are acknowledged within this time, and 99 % of
-    /// the clients are connected.
+    /// Latency objective in milliseconds. It is met in a given second if 99 % of the messages are
+    /// acknowledged within this time, and 99 % of the clients are connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 60_000))]
     pub acknowledged_within_milliseconds: Option<u32>,
 
     /// Maximum percentage of time that clients may spend without a connection. Defaults to 0.1. The results
-    /// report the cheapest arm that meets this objective.
+    /// report the cheapest configuration that meets this objective.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 100))]
     pub waiting_percent: Option<f64>,
@@ -102,7 +102,7 @@ pub struct Slo {
     "message": "set exactly one of stages and csv"
 }, {
     "rule": "!has(self.file)",
-    "message": "a cluster cannot read load.file: apply the output of `chatctl experiment manifest FILE`"
+    "message": "load.file is not supported in a cluster: apply the output of `chatctl experiment manifest FILE`"
 }]))]
 pub struct Load {
     /// Number of clients per channel. One client in each channel sends messages.
@@ -138,7 +138,7 @@ pub struct Load {
 
     /// Column of the recorded load that contains the client count, as a header name or a 1-based index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "shared_schemas::number_or_text")]
+    #[schemars(schema_with = "shared_schemas::int_or_string")]
     pub column: Option<IntOrString>,
 
     /// Factor by which all client counts are multiplied.
@@ -157,8 +157,8 @@ pub struct Load {
     #[schemars(length(min = 1, max = 100))]
     pub to: Option<String>,
 
-    /// If set, clients arrive and leave at random, and the stages or the recorded load define the mean client
-    /// count.
+    /// Settings for random client sessions. If set, clients connect and disconnect at random, and `stages` or
+    /// `csv` defines only the mean number of clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub visits: Option<RandomSessions>,
 
@@ -172,7 +172,7 @@ pub struct Load {
     pub resources: Option<Resources>,
 }
 
-/// Random client sessions that start independently of each other.
+/// Settings for a load in which clients connect and disconnect at random, independently of each other.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RandomSessions {
@@ -221,18 +221,19 @@ pub struct Fault {
     "message": "set max, min or both"
 }]))]
 pub struct Threshold {
-    /// Name of the arm to check. Defaults to all arms.
+    /// Name of the entry in `spec.arms` that this threshold applies to. Defaults to all entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     pub arm: Option<String>,
 
-    /// Metric to check: a key of the run summary in results.json, such as waitingPercent or nodeMinutes. The
-    /// median across repeats is used.
+    /// Name of the metric to check, such as waitingPercent or nodeMinutes. It must be a key of the run
+    /// summary in results.json. The median of all repetitions is checked.
     #[schemars(length(min = 1, max = 100))]
     pub figure: String,
 
-    /// Name of a baseline arm. If set, the limits apply to the difference from that arm, and are violated
-    /// only if the whole 95% confidence interval lies outside them.
+    /// Name of an entry in `spec.arms` to use as a baseline. If set, `min` and `max` apply to the difference
+    /// from the baseline. The check then fails only if the whole 95% confidence interval is outside the
+    /// limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     pub versus: Option<String>,
@@ -271,8 +272,9 @@ pub struct ChatExperimentStatus {
     /// Generation of the spec that this status describes.
     pub observed_generation: i64,
 
-    /// Schema hashes of the installed CRD, used to detect an outdated CRD. The API server fills in this field
-    /// from defaults, and its schema is generated from all other fields.
+    /// Schema hashes that the installed CRD supports, used to detect an outdated CRD. The API server fills in
+    /// this field from the CRD's defaults. Its schema is generated separately, because it depends on all
+    /// other fields.
     #[serde(skip_serializing)]
     #[schemars(skip)]
     pub crd_revisions: super::CrdRevisions,
@@ -287,7 +289,7 @@ pub struct ChatExperimentStatus {
     pub progress: String,
 
     /// Conditions of the experiment. Complete is True once results are available. Reconciling is present
-    /// while the experiment runs, and Stalled if it failed.
+    /// while the experiment runs. Stalled is present if the experiment failed.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }

@@ -11,15 +11,15 @@ use super::{DurationText, experiment::one, shared_schemas};
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "!has(self.policy)",
-    "message": "a cluster runs no program of an experiment: use `chatctl experiment run` or `simulate` for an arm with a policy"
+    "message": "policy is not supported in a cluster, because it runs an external command: use `chatctl experiment run` or `chatctl experiment simulate`"
 }]))]
 pub struct Arm {
-    /// Name of the arm in the results.
+    /// Name under which this configuration appears in the results.
     #[schemars(length(min = 1, max = 100))]
     pub name: String,
 
-    /// ChatRoom spec fields that extend or override `spec.room` for this arm. Set `replicas` for a fixed
-    /// number of nodes, or `autoscaling` for the built-in autoscaler.
+    /// ChatRoom spec fields that extend or override `spec.room` for this configuration. Set `replicas` for a
+    /// fixed number of nodes, or `autoscaling` for the built-in autoscaler.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "shared_schemas::any_object")]
     pub room: Map<String, Value>,
@@ -32,17 +32,17 @@ pub struct Arm {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<ExternalPolicy>,
 
-    /// Ideal autoscaler that knows the future load. It runs exactly the required nodes and starts each just
-    /// in time.
+    /// Scales the room with an ideal autoscaler that knows the future load, as a baseline. It runs exactly as
+    /// many nodes as needed, and starts each node just in time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hindsight: Option<Hindsight>,
 
-    /// Overrides `spec.nodeStart` for this arm.
+    /// Startup time of a new node. Overrides `spec.nodeStart` for this configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_start: Option<NodeStartupTime>,
 }
 
-/// Settings of the HorizontalPodAutoscaler that scales an arm's room.
+/// Settings of a HorizontalPodAutoscaler that scales a room in an experiment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -81,8 +81,8 @@ pub struct Hpa {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behavior: Option<HpaBehavior>,
 
-    /// Whether the HorizontalPodAutoscaler has no `behavior` at all. Each scale-up is then limited to twice
-    /// the current size or 4 replicas, whichever is larger.
+    /// If true, the HorizontalPodAutoscaler's `behavior` field is left unset. Each scale-up is then limited
+    /// to twice the current size or 4 replicas, whichever is larger.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub without_behavior: bool,
 
@@ -176,8 +176,8 @@ pub enum HpaPolicyType {
     Percent,
 }
 
-/// An external scaling policy: a process that reads one JSON observation per line, and replies to each with a
-/// line that contains the desired number of nodes.
+/// An external process that makes scaling decisions. It reads the room's metrics as one JSON object per line,
+/// and replies to each line with the desired number of nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ExternalPolicy {
@@ -194,7 +194,7 @@ pub struct ExternalPolicy {
     #[schemars(range(min = 1))]
     pub max_replicas: u32,
 
-    /// Arbitrary parameters that are passed to the command with each observation.
+    /// Arbitrary parameters that are included in each JSON line sent to the command.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "shared_schemas::any_object")]
     pub parameters: Map<String, Value>,

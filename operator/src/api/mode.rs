@@ -11,13 +11,13 @@ use super::DurationText;
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "has(self.stateful) == has(oldSelf.stateful)",
-    "message": "a room cannot change between stateful and stateless: set mode back, or create another ChatRoom"
+    "message": "a room cannot be switched between stateful and stateless: revert mode, or create a new ChatRoom"
 }]))]
 pub enum Mode {
     /// Stores the log on the nodes' own volumes. Each entry is replicated to a quorum.
     Stateful(Stateful),
-    /// Stores the log in a store shared by all nodes. The nodes hold no data, so any number of them can run,
-    /// and clients can connect to any node.
+    /// Stores the log in a database shared by all nodes. The nodes hold no data, so any number of them can
+    /// run, and clients can connect to any node.
     Stateless(Stateless),
 }
 
@@ -29,32 +29,37 @@ pub struct Stateful {
     #[schemars(range(min = 1, max = config::MAX_SHARDS))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self == oldSelf",
-        "message": "shards cannot change once the room exists: set it back, or create another ChatRoom"
+        "message": "shards is immutable: revert the change, or create a new ChatRoom"
     }]))]
     pub shards: u16,
 
-    /// Failures that the room must survive.
+    /// Number of failures that the room must tolerate.
     pub tolerate: FaultTolerance,
 
     /// Persistent volume settings for each node.
     pub storage: Storage,
 
-    /// Whether each shard's history is stored only on its 2f + 1 voters. History can then exceed the size of
-    /// one volume, and capacity grows with the number of nodes. A snapshot of a single volume is then not a
-    /// complete backup. Can be changed without a restart.
+    /// Whether each shard's message history is stored only on the shard's Raft voters, instead of on every
+    /// node.
+    ///
+    /// The history can then exceed the size of one volume, and capacity grows with the number of nodes.
+    /// However, a snapshot of a single volume is not a complete backup. Can be changed without a restart.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub split_history: bool,
 
-    /// Set this to the room's status.cluster.id to abandon history that no node has after an unsafe recovery
-    /// or an incomplete restore. The next recovery or restore changes that ID, after which this field has no
-    /// effect.
+    /// Confirms that message history missing from all nodes is permanently lost. History can be missing after
+    /// an unsafe recovery or an incomplete restore.
+    ///
+    /// To confirm, set this field to the room's `status.cluster.id`. The next recovery or restore changes
+    /// that ID, so the confirmation does not carry over.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = "^[0-9a-f]{16}$"))]
     pub abandon_history_of: Option<String>,
 
-    /// How long a node may be unavailable, because its Kubernetes node is lost or its pod is unschedulable,
-    /// before it is replaced by a node with a new volume. With a cluster autoscaler, set this higher than the
-    /// startup time of a Kubernetes node.
+    /// How long a chat node may be unavailable before it is replaced by a node with a new volume.
+    ///
+    /// Applies if its Kubernetes node is lost or its pod is unschedulable. With a cluster autoscaler, set
+    /// this higher than the startup time of a Kubernetes node.
     pub replace_after: DurationText,
 }
 
@@ -93,7 +98,7 @@ impl Default for FaultTolerance {
 #[serde(default, rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)",
-    "message": "className cannot change once the room exists: set it back, or create another ChatRoom"
+    "message": "className is immutable: revert the change, or create a new ChatRoom"
 }]))]
 pub struct Storage {
     /// Size of each volume, such as 1Gi. It can only grow, and only if the StorageClass allows
@@ -101,7 +106,7 @@ pub struct Storage {
     #[schemars(length(max = 32))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0",
-        "message": "write a size of at least 16Mi, such as 1Gi"
+        "message": "must be a size of at least 16Mi, such as 1Gi"
     }]))]
     pub size: String,
 
@@ -137,7 +142,7 @@ pub struct Stateless {
     #[schemars(range(min = 1, max = config::MAX_SHARDS))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self == oldSelf",
-        "message": "shards cannot change once the room exists: set it back, or create another ChatRoom"
+        "message": "shards is immutable: revert the change, or create a new ChatRoom"
     }]))]
     pub shards: u16,
 
@@ -150,12 +155,14 @@ pub struct Stateless {
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "has(self.managed) == has(oldSelf.managed) && has(self.valkey) == has(oldSelf.valkey) && has(self.postgres) == has(oldSelf.postgres)",
-    "message": "the kind of store cannot change, as the new store would not have this room's log: set store back, or create another ChatRoom"
+    "message": "the kind of store is immutable, because a new store would not contain this room's log: revert the change, or create a new ChatRoom"
 }]))]
 pub enum Store {
-    /// A single small Valkey server run by the operator, with its own volume and password. Intended for
-    /// evaluation: no messages can be sent while it restarts. Its volume is deleted with the room unless
-    /// `retain` says otherwise. Set to `{}` for the defaults.
+    /// A single small Valkey server that the operator runs, with its own volume and password. Set to `{}` for
+    /// the defaults.
+    ///
+    /// Intended for evaluation: no messages can be sent while the server restarts. By default, its volume is
+    /// deleted with the room; see `retain`.
     Managed(ManagedStore),
     /// An external Valkey (7.2 or later) or Redis (6.2 or later): a single server, a primary with replicas
     /// (optionally behind Sentinel), or a cluster. Requires `maxmemory-policy noeviction`. With
@@ -176,7 +183,7 @@ pub enum Store {
 #[serde(default, rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)",
-    "message": "className cannot change once the room exists: set it back, or create another ChatRoom"
+    "message": "className is immutable: revert the change, or create a new ChatRoom"
 }]))]
 pub struct ManagedStore {
     /// Size of the store's volume, such as 1Gi. Immutable.
@@ -184,11 +191,11 @@ pub struct ManagedStore {
     #[schemars(extend("x-kubernetes-validations" = [
         {
             "rule": "isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0",
-            "message": "write a size of at least 16Mi, such as 1Gi"
+            "message": "must be a size of at least 16Mi, such as 1Gi"
         },
         {
             "rule": "self == oldSelf",
-            "message": "the size of a managed store cannot change: set it back, or create another ChatRoom"
+            "message": "the size of a managed store is immutable: revert the change, or create a new ChatRoom"
         }
     ]))]
     pub size: String,
@@ -214,9 +221,10 @@ impl Default for ManagedStore {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ValkeyStore {
-    /// Source of the store's URL: `redis://USER:PASSWORD@HOST:PORT/DATABASE`, or `rediss://` for TLS. With
-    /// `?replicas=1`, a message is acknowledged once a replica has it too. The nodes reload it when it
-    /// changes, for example for a new password. It must keep pointing to the same data.
+    /// Secret with the store's URL: `redis://USER:PASSWORD@HOST:PORT/DATABASE`, or `rediss://` for TLS.
+    ///
+    /// With `?replicas=1`, a message is acknowledged only after it has reached a replica. The nodes reload
+    /// the URL when it changes, for example to rotate the password. The new URL must point to the same data.
     pub url_from: SecretSource,
 
     /// Source of the CA certificates (PEM) that verify the store's certificate for `rediss://` URLs. Defaults
@@ -230,9 +238,10 @@ pub struct ValkeyStore {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PostgresStore {
-    /// Source of the database's URL: `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`. List several hosts,
-    /// separated by commas, if any of them may become the primary. The nodes reload the URL when it changes,
-    /// for example for a new password. It must keep pointing to the same data.
+    /// Secret with the database's URL: `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`.
+    ///
+    /// List several hosts, separated by commas, if any of them may become the primary. The nodes reload the
+    /// URL when it changes, for example to rotate the password. The new URL must point to the same data.
     pub url_from: SecretSource,
 
     /// Source of the CA certificates (PEM) that verify the database's certificate. If omitted, the URL's
@@ -246,8 +255,10 @@ pub struct PostgresStore {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct JetStreamStore {
-    /// Source of the servers' URL: `nats://USER:PASSWORD@HOST:PORT`, or `tls://`, with several servers
-    /// separated by commas. The nodes reload it when it changes. It must keep pointing to the same account.
+    /// Secret with the NATS URL: `nats://USER:PASSWORD@HOST:PORT`, or `tls://` for TLS. Separate several
+    /// servers with commas.
+    ///
+    /// The nodes reload the URL when it changes. The new URL must point to the same NATS account.
     pub url_from: SecretSource,
 
     /// Source of the CA certificates (PEM) that verify the servers' certificates. Defaults to the CAs in the
@@ -294,7 +305,7 @@ pub struct KeyRef {
     #[schemars(length(min = 1, max = 253))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'",
-        "message": "a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'"
+        "message": "must be a valid Secret or ConfigMap key, which contains only letters, digits, '-', '_' and '.'"
     }]))]
     pub key: String,
 }

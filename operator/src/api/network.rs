@@ -14,22 +14,22 @@ use super::DurationText;
 #[schemars(extend("x-kubernetes-validations" = [
     {
         "rule": "self.irc.enabled || self.web.enabled || has(self.ircs) || has(self.webs)",
-        "message": "clients need at least one listener: enable irc or web, or set ircs or webs"
+        "message": "at least one listener is required: enable irc or web, or set ircs or webs"
     },
     {
         "rule": "!self.irc.enabled || !self.web.enabled || self.irc.port != self.web.port",
-        "message": "irc and web need different ports: the usual ones are 6667 and 8080"
+        "message": "irc and web must use different ports; the defaults are 6667 and 8080"
     },
     {
         "rule": "!has(self.ircs) || ((!self.irc.enabled || self.irc.port != self.ircs.port) \
                  && (!self.web.enabled || self.web.port != self.ircs.port))",
-        "message": "ircs needs a port of its own: the usual one is 6697"
+        "message": "ircs must not use the same port as another listener; the default is 6697"
     },
     {
         "rule": "!has(self.webs) || ((!self.irc.enabled || self.irc.port != self.webs.port) \
                  && (!self.web.enabled || self.web.port != self.webs.port) \
                  && (!has(self.ircs) || self.ircs.port != self.webs.port))",
-        "message": "webs needs a port of its own: the usual one is 8443"
+        "message": "webs must not use the same port as another listener; the default is 8443"
     }
 ]))]
 pub struct Listeners {
@@ -47,9 +47,11 @@ pub struct Listeners {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webs: Option<SecureWebListener>,
 
-    /// CIDRs, such as 10.0.0.0/8, of proxies and load balancers that are trusted to forward client addresses
-    /// through the PROXY protocol or, on web listeners, `Forwarded` or `X-Forwarded-For`. Otherwise all
-    /// clients behind a proxy share its address, and therefore its limits and bans.
+    /// CIDRs of the proxies and load balancers that are trusted to report client addresses, such as
+    /// 10.0.0.0/8.
+    ///
+    /// They can use the PROXY protocol or, on web listeners, the `Forwarded` or `X-Forwarded-For` header.
+    /// Clients behind any other proxy share the proxy's address, and therefore its limits and bans.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(max = 64)))]
     pub trusted_proxies: Vec<String>,
@@ -110,7 +112,7 @@ pub struct SecureWebListener {
     #[schemars(length(max = 64), inner(length(max = 253)))]
     #[schemars(extend("x-kubernetes-list-type" = "set", "x-kubernetes-validations" = [{
         "rule": "self.all(origin, origin.matches('^https?://[^/[:space:]]+$'))",
-        "message": "an origin is a scheme and a host without a path: write https://chat.example.org"
+        "message": "each origin must be a scheme and a host without a path, such as https://chat.example.org"
     }]))]
     pub allowed_origins: Vec<String>,
 }
@@ -139,7 +141,7 @@ pub struct WebListener {
     #[schemars(length(max = 64), inner(length(max = 253)))]
     #[schemars(extend("x-kubernetes-list-type" = "set", "x-kubernetes-validations" = [{
         "rule": "self.all(origin, origin.matches('^https?://[^/[:space:]]+$'))",
-        "message": "an origin is a scheme and a host without a path: write https://chat.example.org"
+        "message": "each origin must be a scheme and a host without a path, such as https://chat.example.org"
     }]))]
     pub allowed_origins: Vec<String>,
 }
@@ -162,15 +164,15 @@ impl Default for WebListener {
 #[schemars(extend("x-kubernetes-validations" = [
     {
         "rule": "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'",
-        "message": "externalTrafficPolicy needs the type LoadBalancer or NodePort: set type, or remove it"
+        "message": "externalTrafficPolicy requires type LoadBalancer or NodePort: change type, or remove the field"
     },
     {
         "rule": "self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges))",
-        "message": "loadBalancerClass and loadBalancerSourceRanges need the type LoadBalancer: set type, or remove them"
+        "message": "loadBalancerClass and loadBalancerSourceRanges require type LoadBalancer: change type, or remove these fields"
     },
     {
         "rule": "!has(self.nodePorts) || self.type != 'ClusterIP'",
-        "message": "nodePorts needs the type NodePort or LoadBalancer: set type, or remove it"
+        "message": "nodePorts requires type NodePort or LoadBalancer: change type, or remove the field"
     }
 ]))]
 pub struct Service {
@@ -247,16 +249,18 @@ pub struct NodePorts {
 }
 
 impl Service {
-    /// Returns whether the Service requests IPv6 or dual-stack, so that clients may use IPv6 even if the
-    /// cluster prefers IPv4.
+    /// Returns whether the Service requests IPv6 or dual-stack. Clients may then use IPv6 even if the cluster
+    /// prefers IPv4.
     pub fn uses_ipv6(&self) -> bool {
         self.ip_families.contains(&IpFamily::IPv6)
             || self.ip_family_policy.is_some_and(|policy| policy != IpFamilyPolicy::SingleStack)
     }
 }
 
-/// Settings of the room's NetworkPolicies. They allow traffic from clients to the client ports, from the
-/// operator to the admin and control ports, and from nodes to DNS and to their store or each other.
+/// Settings of the room's NetworkPolicies.
+///
+/// The policies let clients reach the client ports, and the operator reach the admin and control ports. Chat
+/// nodes can reach DNS, and either their store or each other.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NetworkPolicy {

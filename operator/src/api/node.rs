@@ -20,7 +20,7 @@ pub struct Node {
     #[schemars(length(min = 1, max = 512))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "!self.matches('[[:space:]]')",
-        "message": "an image name cannot contain white space: write it as registry/name:tag"
+        "message": "must be an image reference without whitespace, such as registry/name:tag"
     }]))]
     pub image: Option<String>,
 
@@ -35,8 +35,8 @@ pub struct Node {
     /// CPU and memory of each node.
     pub resources: Resources,
 
-    /// Maximum number of connections per node. Further clients are rejected, except that up to 10% more are
-    /// accepted to resume a session.
+    /// Maximum number of connections per node. Further clients are rejected. Clients that resume a session
+    /// may exceed the limit by up to 10%.
     #[schemars(range(min = 1, max = config::MAX_CONNECTIONS))]
     pub max_connections: u32,
 
@@ -54,10 +54,12 @@ pub struct Node {
     #[schemars(range(min = 1, max = 1_000_000))]
     pub commands_per_second: u32,
 
-    /// Pins the room's log to this feature level, so that an upgrade can be rolled back to the previous
-    /// image. status.featureLevel shows the current level. Below level 3, a room has no accounts, does not
-    /// hide addresses, and ignores the operators, modes, keys and flood limits of its channels. Remove this
-    /// field once the new image is known to work.
+    /// Pins the feature level (format version) of the room's log, so that an upgrade can be rolled back to
+    /// the previous image. Remove this field once the new image is known to work. `status.featureLevel` shows
+    /// the current level.
+    ///
+    /// Below level 3, a room has no accounts and does not hide addresses. It also ignores the operators,
+    /// modes, keys and flood limits of its channels.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub feature_level: Option<u16>,
@@ -65,18 +67,20 @@ pub struct Node {
     /// How long a session can be resumed after its connection is lost, such as 5m.
     pub resume_window: DurationText,
 
-    /// Time limit for a graceful shutdown, in which a node moves its clients to other nodes, such as 30s; at
-    /// most 10m.
+    /// Time limit for a graceful shutdown, such as 30s; at most 10m. During this time, the node moves its
+    /// clients to other nodes.
     pub drain_deadline: DurationText,
 
-    /// How long a node whose pod is deleted keeps accepting clients before it moves them, so that load
-    /// balancers can deregister it first; at most 10m. If omitted: 30s for a Service of type LoadBalancer,
-    /// 15s for a NodePort with externalTrafficPolicy Local, otherwise 0s.
+    /// How long a terminating pod keeps accepting clients, so that load balancers can deregister it; at most
+    /// 10m. The node then moves its clients to other nodes.
+    ///
+    /// Defaults to 30s for a Service of type LoadBalancer, 15s for a NodePort with externalTrafficPolicy
+    /// Local, and 0s otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_delay: Option<DurationText>,
 
     /// Maximum number of clients per second that each node moves to less loaded nodes, for example after a
-    /// scale-up. 0 disables rebalancing. Only clients that support resume are moved.
+    /// scale-up. 0 disables rebalancing. Only clients that can resume their sessions are moved.
     #[schemars(range(max = 10_000))]
     pub rebalance_rate: u32,
 

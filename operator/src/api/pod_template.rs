@@ -8,9 +8,11 @@ use serde_json::{Map, Value};
 
 use super::shared_schemas;
 
-/// Pod template that is merged into the nodes' pods: pull secrets, scheduling, priority, labels, annotations,
-/// security context, environment variables, sidecars and volumes. Managed store and backup pods get
-/// everything except containers and volumes. A change triggers a rollout of the nodes.
+/// Pod template that is merged into the chat nodes' pods. A change triggers a rollout.
+///
+/// It can set pull secrets, scheduling, priority, labels, annotations, security context, environment
+/// variables, sidecars and volumes. Except for containers and volumes, it also applies to the managed store's
+/// pod and to backup pods.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodTemplate {
@@ -18,8 +20,8 @@ pub struct PodTemplate {
     pub metadata: PodMetadata,
 
     /// Pod spec fields, as in `kubectl explain pod.spec`. Lists of named items are merged by name, so a
-    /// container named `chat-node` extends the node's container. Fields that the operator's guarantees depend
-    /// on cannot be set.
+    /// container named `chat-node` extends the node's container. Fields that would break the room, such as
+    /// `hostNetwork`, are rejected.
     #[serde(skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "shared_schemas::any_object")]
     pub spec: Map<String, Value>,

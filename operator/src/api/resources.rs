@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_follow_limits_unless_they_are_written() {
+    fn requests_default_to_limits() {
         let stored = json!({"cpu": "50m", "memory": "64Mi"});
         for (resources, expected) in [
             (json!({}), stored.clone()),

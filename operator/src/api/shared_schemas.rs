@@ -34,7 +34,7 @@ impl JsonSchema for DurationText {
             "maxLength": 12,
             "x-kubernetes-validations": [{
                 "rule": format!("self.matches('{}')", contract::duration::PATTERN),
-                "message": "write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d",
+                "message": "must be a duration of whole numbers with units (s, m, h or d), such as 90s, 1m30s, 12h or 7d",
             }],
         })
     }
@@ -61,7 +61,7 @@ pub(super) fn quantities(generator: &mut SchemaGenerator) -> Schema {
 }
 
 /// Returns the schema of a value that is either an integer or a string.
-pub(super) fn number_or_text(_: &mut SchemaGenerator) -> Schema {
+pub(super) fn int_or_string(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"anyOf": [{"type": "integer"}, {"type": "string"}], "x-kubernetes-int-or-string": true})
 }
 

@@ -23,7 +23,7 @@ use super::{
     shortname = "chat",
     status = "ChatRoomStatus",
     derive = "PartialEq",
-    doc = "One chat service: nodes that serve IRC channels to clients over TCP and WebSocket, with a web client.",
+    doc = "A chat service whose nodes serve IRC over TCP and WebSocket, and include a web client.",
     scale(
         spec_replicas_path = ".spec.replicas",
         status_replicas_path = ".status.replicas",
@@ -32,9 +32,11 @@ use super::{
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ChatRoomSpec {
-    /// Desired number of chat nodes. Set by users, `kubectl scale` and autoscalers. If omitted, the operator
-    /// sets it to 1 or, in a stateful room, to the minimum that `tolerate` requires (3 by default). A lower
-    /// value is accepted, and the ScalingLimited condition then reports how many nodes actually run.
+    /// Desired number of chat nodes. Set by users, `kubectl scale` and autoscalers.
+    ///
+    /// Defaults to 1 in a stateless room. In a stateful room, defaults to the minimum that `tolerate`
+    /// requires (3 by default). A value below the minimum is accepted, and the ScalingLimited condition then
+    /// reports how many nodes actually run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub replicas: Option<i32>,

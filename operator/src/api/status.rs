@@ -13,8 +13,9 @@ pub struct ChatRoomStatus {
     /// Generation of the spec that this status describes.
     pub observed_generation: i64,
 
-    /// Schema hashes of the installed CRD, used to detect an outdated CRD. The API server fills in this field
-    /// from defaults, and its schema is generated from all other fields.
+    /// Schema hashes that the installed CRD supports, used to detect an outdated CRD. The API server fills in
+    /// this field from the CRD's defaults. Its schema is generated separately, because it depends on all
+    /// other fields.
     #[serde(skip_serializing)]
     #[schemars(skip)]
     pub crd_revisions: super::CrdRevisions,
@@ -23,8 +24,8 @@ pub struct ChatRoomStatus {
     /// InvalidSpec or Paused.
     pub summary: String,
 
-    /// Human-readable status: what the room is waiting for and where to investigate, or where clients can
-    /// connect if the room is healthy.
+    /// Human-readable description of the room's state. For a healthy room, it says where clients can connect.
+    /// Otherwise, it says what the room is waiting for and where to investigate.
     pub message: String,
 
     /// Where the log is stored: stateful or stateless.
@@ -58,8 +59,8 @@ pub struct ChatRoomStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 
-    /// Feature level of the room's log. Images that support only lower levels cannot read the log. See
-    /// spec.node.featureLevel.
+    /// Feature level (format version) of the room's log. Images that support only lower levels cannot read
+    /// the log. See `spec.node.featureLevel`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<u16>,
 
@@ -67,14 +68,16 @@ pub struct ChatRoomStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume_size: Option<String>,
 
-    /// Identity inherited from an earlier room whose objects this room adopted. To continue this room
-    /// elsewhere, set the annotation chatroom.dev/identity on the new ChatRoom to this value, or to this
-    /// room's UID if this field is unset.
+    /// ID of the earlier room whose objects this room adopted. If unset, the room is identified by its own
+    /// UID.
+    ///
+    /// To continue this room elsewhere, set the annotation chatroom.dev/identity on the new ChatRoom to this
+    /// ID, or to the UID if this field is unset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
 
-    /// Member chosen to bootstrap a stateful room. Present until a node reports that the bootstrap is
-    /// complete.
+    /// Node chosen to bootstrap the Raft cluster of a stateful room. Present until a node reports that the
+    /// bootstrap is complete.
     #[serde(rename = "founding", skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
 
@@ -96,7 +99,7 @@ pub struct ChatRoomStatus {
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["pod"]))]
     pub nodes: Vec<NodeSummary>,
 
-    /// Ordering, durability and fault tolerance guarantees, both declared and current.
+    /// Ordering, durability and fault tolerance guarantees of the room.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guarantees: Option<Guarantees>,
 
@@ -124,17 +127,20 @@ pub struct ChatRoomStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
 
-    /// Data that will be deleted when its grace period expires, unless the change that removed it is
-    /// reverted. Lists at most 100 entries, ordered by deadline.
+    /// Data that is scheduled for deletion because of a configuration change. Reverting the change before the
+    /// deadline preserves the data. Lists at most 100 entries, ordered by deadline.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pending_deletions: Vec<PendingDeletion>,
 
-    /// Conditions of the room. Ready and RolledOut are always present. StoreReachable is present in stateless
-    /// rooms, BackedUp with `spec.backup`, and Restored with `spec.restore`. Reconciling, Stalled,
-    /// ScalingLimited, FailoverLimited, AutoscalerConflict, SettingsIgnored, SignInUnrestricted,
-    /// AccountsInvalid, DeletionPending, HistoryLimited, RetentionHeld, VolumeDeleted and DataLost are
-    /// present only while true. With `spec.hibernated`, Hibernated is present, and replaces Ready once it is
-    /// true.
+    /// Conditions of the room.
+    ///
+    /// Ready and RolledOut are always present. StoreReachable is present in stateless rooms,
+    /// BackedUp with `spec.backup`, and Restored with `spec.restore`. Hibernated is present with
+    /// `spec.hibernated`, and replaces Ready once it is true.
+    ///
+    /// These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
+    /// AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, DeletionPending,
+    /// HistoryLimited, RetentionHeld, VolumeDeleted and DataLost.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }
@@ -159,7 +165,7 @@ pub struct History {
 pub struct NodeHistory {
     /// Name of the node's pod.
     pub name: String,
-    /// Size of the node's history segments, such as 120Mi.
+    /// Size of the message history on the node's volume, such as 120Mi.
     pub size: String,
     /// Shards for which the node has the complete history.
     pub shards: Vec<u16>,
@@ -171,12 +177,12 @@ pub struct NodeHistory {
     pub remaining: Option<String>,
 }
 
-/// The member chosen to bootstrap a room. The choice is recorded before the request is sent, so that no other
-/// member is ever asked to bootstrap.
+/// The node chosen to bootstrap a room's Raft cluster. The choice is recorded before the request is sent, so
+/// that no second node is ever asked to bootstrap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Bootstrap {
-    /// Member ID, which is stored on the member's volume.
+    /// Raft member ID of the chosen node. The ID is stored on the node's volume.
     pub member: String,
 }
 
@@ -184,8 +190,11 @@ pub struct Bootstrap {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PendingDeletion {
-    /// Kind of data: Account (its Secret entry is missing or blank), ReplacedAccount (a new entry has taken
-    /// its name), Channel (no longer declared), or History (a limit was lowered).
+    /// Kind of data to be deleted: Account, ReplacedAccount, Channel or History.
+    ///
+    /// Account means that the account's entry in the Secret is missing or blank. ReplacedAccount means that a
+    /// new entry has taken the account's name. Channel means that the channel is no longer declared. History
+    /// means that a history limit was lowered.
     pub kind: String,
 
     /// Name of the account or channel. For History, the limits that are still in effect.
@@ -203,7 +212,8 @@ pub struct PendingDeletion {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterIdentity {
-    /// Random ID, generated at bootstrap and regenerated by an unsafe recovery.
+    /// Random ID that is generated at bootstrap. It changes when the room is forcibly recovered after losing
+    /// its quorum (unsafe recovery).
     pub id: String,
 }
 
@@ -299,12 +309,12 @@ pub struct Failover {
     /// Affected shards. Shard 0 is the directory shard, which holds users, sessions and nodes.
     pub shards: Vec<u16>,
 
-    /// Longest time that any affected shard accepted no messages, from the last contact with the old leader
-    /// until the new leader took over.
+    /// Longest time for which an affected shard had no leader and accepted no messages, in milliseconds.
+    /// Measured from the last contact with the old leader.
     pub leaderless_milliseconds: u64,
 }
 
-/// Ordering, durability and fault tolerance guarantees of a room, both declared and current.
+/// Ordering, durability and fault tolerance guarantees of a room.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Guarantees {
@@ -321,8 +331,8 @@ pub struct Guarantees {
     /// nodes, since all chat nodes on a Kubernetes node fail with it.
     pub tolerates: ToleratedFailures,
 
-    /// Time since which the room has tolerated fewer failures than declared, or has had no serving node.
-    /// Unset while the room is fully redundant.
+    /// Time at which the room lost redundancy: it tolerates fewer failures than the spec requires, or has no
+    /// serving node. Unset while the room is fully redundant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redundancy_lost_since: Option<Time>,
 }
@@ -357,7 +367,7 @@ impl From<contract::status::Durability> for Durability {
     }
 }
 
-/// Number of simultaneous failures that a room tolerates, both declared and current.
+/// Number of simultaneous failures that a room should tolerate, and the number that it currently can.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ToleratedFailures {

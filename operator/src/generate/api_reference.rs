@@ -4,7 +4,7 @@ use anyhow::Context;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use serde_json::Value;
 
-/// Schema keywords that limit a value, each with the text that precedes the limit on the page.
+/// JSON Schema keywords that limit a value, with their labels on the reference page.
 const LIMITS: [(&str, &str); 6] = [
     ("minimum", "Minimum"),
     ("maximum", "Maximum"),
@@ -14,7 +14,8 @@ const LIMITS: [(&str, &str); 6] = [
     ("maxItems", "Maximum items"),
 ];
 
-/// Returns the page as Markdown. `guide` is a sentence that links to a page with complete examples.
+/// Renders the API reference page of `crd` as Markdown. `guide` is a sentence that links to complete
+/// examples.
 pub(super) fn page(crd: &CustomResourceDefinition, guide: &str) -> anyhow::Result<String> {
     let version = crd.spec.versions.first().context("the CRD has no version")?;
     let schema = &serde_json::to_value(&version.schema)?["openAPIV3Schema"];
@@ -74,8 +75,8 @@ fn write_rules(page: &mut String, object: &Value) {
     }
 }
 
-/// Returns the path and schema of the object that a field contains, directly or in a list or map. Returns
-/// `None` if the field contains no object with named fields.
+/// Returns the path and schema of the object nested in a field, looking through lists and maps. Returns
+/// `None` if there is no object with named fields.
 fn nested_object<'a>(path: &str, schema: &'a Value) -> Option<(String, &'a Value)> {
     if schema["properties"].as_object().is_some_and(|fields| !fields.is_empty()) {
         Some((path.to_owned(), schema))
@@ -149,7 +150,7 @@ fn code(value: &Value) -> String {
     }
 }
 
-/// Joins the lines of a text, and escapes the characters outside inline code that Markdown would interpret.
+/// Joins `text` into one line and escapes Markdown syntax, except within inline code.
 fn escape(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let mut parts: Vec<String> = line.split('`').map(str::to_owned).collect();

@@ -26,7 +26,7 @@ Kubernetes](standalone.md); in a cluster, the operator generates it from the Cha
 ";
 
 const TABLE_HEAD: &str =
-    "| key | type and range | default | a change needs | meaning |\n|---|---|---|---|---|\n";
+    "| Key | Type and range | Default | Applied by | Description |\n|---|---|---|---|---|\n";
 
 pub(super) fn reference_page() -> anyhow::Result<String> {
     let schema = schema();
@@ -83,8 +83,8 @@ fn child_path(parent: &str, field: &str) -> String {
     if parent.is_empty() { field.to_owned() } else { format!("{parent}.{field}") }
 }
 
-/// Returns the name and schema of each field of a struct, sorted by name, or of each variant of an enum, in
-/// declaration order.
+/// Returns the name and schema of each field or variant in `schema`. Struct fields are sorted by name, and
+/// enum variants are in declaration order.
 fn fields(schema: &Value) -> Vec<(String, Value)> {
     if let Some(variants) = schema["oneOf"].as_array() {
         let described = |variant: &Value| {
@@ -117,7 +117,7 @@ impl ConfigKey {
         let [one, other] =
             example_values(&self.name, &self.schema).map(|value| self.parse_sample(root, Some(&value)));
         let (one, other) = (one?, other?);
-        ensure!(one != other, "its examples are the same");
+        ensure!(one != other, "both example values result in the same configuration");
         let change = if one.fixed_part() == other.fixed_part() { "reload" } else { "restart" };
         let default = match self.default() {
             _ if self.parse_sample(root, None).is_err() => "required".to_owned(),
@@ -141,7 +141,8 @@ impl ConfigKey {
         Some(&self.schema["default"]).filter(|value| ![Value::Null, json!(""), json!([])].contains(value))
     }
 
-    /// Returns the default of a mapping, or `None` if it follows from the defaults of the mapping's own keys.
+    /// Returns the default value of a key that has nested keys. Returns `None` if the defaults of the nested
+    /// keys already imply it.
     fn mapping_default(&self, root: &Value) -> Option<&Value> {
         self.default().filter(|_| self.parse_sample(root, Some(&json!({}))).is_err())
     }
@@ -165,8 +166,9 @@ impl ConfigKey {
     }
 }
 
-/// Builds an example value for the key `name`. The key at path `replaced` is set to `replacement`, or omitted
-/// if `replacement` is `None`.
+/// Builds an example value for the key `name`, including its nested keys.
+///
+/// The key at the path `replaced` is set to `replacement`, or omitted if `replacement` is `None`.
 fn example(name: &str, schema: &Value, replaced: &str, replacement: Option<&Value>) -> Option<Value> {
     if name == replaced {
         return replacement.cloned();
@@ -249,7 +251,7 @@ mod tests {
     /// The schema has no default for a value that `skip_serializing_if` omits, so the reference could wrongly
     /// document the default as "none".
     #[test]
-    fn writing_the_documented_default_changes_nothing() {
+    fn documented_default_is_equivalent_to_omitting_the_key() {
         let root = schema();
         for key in keys(&root).iter().filter(|key| !key.is_mapping()) {
             let Ok(omitted) = key.parse_sample(&root, None) else { continue };

@@ -2,46 +2,63 @@
 
 use serde_json::{Value, json};
 
-/// Returns the name, description and manifest of each example.
-pub(super) fn rooms() -> Vec<(&'static str, &'static str, Value)> {
+/// An example ChatRoom for `manifests/examples`.
+pub(super) struct Example {
+    /// File name, without the extension.
+    pub(super) name: &'static str,
+    /// Description that is written as a comment at the top of the file.
+    pub(super) description: &'static str,
+    pub(super) manifest: Value,
+}
+
+/// Returns all example rooms.
+pub(super) fn rooms() -> Vec<Example> {
     vec![
-        (
-            "lounge",
-            "A room of three nodes, any one of which may fail. For a single node, create it with `nodeFailures: 0`.",
-            lounge(),
-        ),
-        (
-            "stateful",
-            "A room of five nodes, any two of which may fail: each message is on the volumes of three.",
-            stateful(),
-        ),
-        (
-            "stateless",
-            "A room of three stateless nodes. The log is in a store that the operator runs, for trying it out.",
-            stateless(),
-        ),
-        (
-            "shared-store",
-            "A room of stateless nodes. The log is in your own Valkey or Redis, whose URL is in a Secret.",
-            shared_store(),
-        ),
-        (
-            "postgres",
-            "A room of stateless nodes with its log in PostgreSQL, here one that CloudNativePG runs.",
-            postgres(),
-        ),
-        (
-            "jetstream",
-            "A room of stateless nodes with its log in NATS JetStream, on three servers.",
-            jetstream(),
-        ),
-        (
-            "autoscaled",
-            "A room that grows and shrinks with the number of its clients. Here 5,000 connections fill a node.",
-            autoscaled(),
-        ),
-        ("backed-up", "A room with a backup in S3 every night.", backed_up()),
-        ("team", "A room with many settings: channels, history, limits, more threads, another port.", team()),
+        Example {
+            name: "lounge",
+            description: "A three-node room that tolerates one node failure. For a single node, create it with `nodeFailures: 0`.",
+            manifest: lounge(),
+        },
+        Example {
+            name: "stateful",
+            description: "A five-node room that tolerates two node failures. Each message is stored on at least three volumes.",
+            manifest: stateful(),
+        },
+        Example {
+            name: "stateless",
+            description: "A room of three stateless nodes, for evaluation. The log is in a store that the operator runs.",
+            manifest: stateless(),
+        },
+        Example {
+            name: "shared-store",
+            description: "A room of stateless nodes. The log is in your own Valkey or Redis, whose URL is in a Secret.",
+            manifest: shared_store(),
+        },
+        Example {
+            name: "postgres",
+            description: "A room of stateless nodes with its log in a PostgreSQL database that CloudNativePG manages.",
+            manifest: postgres(),
+        },
+        Example {
+            name: "jetstream",
+            description: "A room of stateless nodes with its log in NATS JetStream, on three servers.",
+            manifest: jetstream(),
+        },
+        Example {
+            name: "autoscaled",
+            description: "A room that scales with the number of clients, with a target of 5,000 connections per node.",
+            manifest: autoscaled(),
+        },
+        Example {
+            name: "backed-up",
+            description: "A room with nightly backups to S3.",
+            manifest: backed_up(),
+        },
+        Example {
+            name: "team",
+            description: "A room with custom channels, history, limits, worker threads and ports.",
+            manifest: team(),
+        },
     ]
 }
 

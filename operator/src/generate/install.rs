@@ -30,12 +30,13 @@ use crate::{
 const OPERATOR_IMAGE: &str = concat!("localhost/chat/operator:", env!("CARGO_PKG_VERSION"));
 const NODE_IMAGE: &str = concat!("localhost/chat/chat-node:", env!("CARGO_PKG_VERSION"));
 const NAMESPACE: &str = "chatroom-system";
-/// Namespace for rooms in the single-namespace install, where the operator runs in a different namespace.
+/// Namespace that the operator watches for rooms in the single-namespace install. The operator itself runs in
+/// `NAMESPACE`.
 const ROOMS_NAMESPACE: &str = "chatrooms";
 const WATCH_VARIABLE: &str = "WATCH_NAMESPACE";
 const HTTP_PORT: i32 = 8080;
 
-/// Returns the objects that install an operator for all namespaces.
+/// Returns the manifests for an operator that watches all namespaces.
 pub(super) fn cluster_wide_objects() -> anyhow::Result<Vec<Value>> {
     let mut objects = common_objects()?;
     objects.push(json(&ClusterRole {
@@ -62,7 +63,7 @@ pub(super) fn cluster_wide_objects() -> anyhow::Result<Vec<Value>> {
     Ok(objects)
 }
 
-/// Returns the objects that install an operator that watches only its own namespace.
+/// Returns the manifests for an operator that watches only its own namespace.
 pub(super) fn namespaced_objects() -> anyhow::Result<Vec<Value>> {
     // Read the namespace from the pod, since kustomize may move all objects to a different namespace.
     let watched = env::field(WATCH_VARIABLE, "metadata.namespace");
@@ -75,8 +76,8 @@ pub(super) fn namespaced_objects() -> anyhow::Result<Vec<Value>> {
     .concat())
 }
 
-/// Returns the objects that install an operator that watches one namespace other than its own. Users of that
-/// namespace then cannot access the operator's token or master key.
+/// Returns the manifests for an operator that runs in one namespace and watches another. Users of the watched
+/// namespace cannot access the operator's ServiceAccount token or master key Secret.
 pub(super) fn single_namespace_objects() -> anyhow::Result<Vec<Value>> {
     let rooms = vec![json(&Namespace {
         metadata: ObjectMeta { name: Some(ROOMS_NAMESPACE.into()), ..ObjectMeta::default() },
@@ -87,8 +88,7 @@ pub(super) fn single_namespace_objects() -> anyhow::Result<Vec<Value>> {
         .concat())
 }
 
-/// Returns the operator's Roles and RoleBinding in the watched namespace, and the Lease there, initially
-/// without a holder.
+/// Returns the Roles, RoleBinding and leader election Lease that the operator needs in the watched namespace.
 fn watched_namespace_objects(namespace: &str) -> anyhow::Result<Vec<Value>> {
     let metadata = |name| metadata_in(namespace, name);
     let name = format!("{}-rooms", names::OPERATOR);

@@ -36,13 +36,14 @@ pub fn generate(options: &GenerateOptions) -> anyhow::Result<()> {
             drifted.push(path.display().to_string());
             continue;
         }
-        let folder = full.parent().context("a generated file is in a folder")?;
-        std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        let directory = full.parent().context("the path of a generated file has no parent directory")?;
+        std::fs::create_dir_all(directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
         std::fs::write(&full, text).with_context(|| format!("cannot write {}", full.display()))?;
         println!("wrote {}", full.display());
     }
     if !drifted.is_empty() {
-        bail!("out of date: {}; run `cargo xtask generate`", drifted.join(", "));
+        bail!("generated files are out of date: {}; run `cargo xtask generate`", drifted.join(", "));
     }
     Ok(())
 }
@@ -90,8 +91,8 @@ pub fn files() -> anyhow::Result<BTreeMap<PathBuf, String>> {
             document(&rbac::experiment_pod_rules())?,
         ),
     ]);
-    for (name, about, room) in examples::rooms() {
-        let text = format!("{HEADER}# {about}\n{}", yaml(&room)?);
+    for examples::Example { name, description, manifest } in examples::rooms() {
+        let text = format!("{HEADER}# {description}\n{}", yaml(&manifest)?);
         files.insert(format!("manifests/examples/{name}.yaml").into(), text);
     }
     Ok(files)

@@ -36,7 +36,7 @@ pub(super) fn room_rules() -> Vec<PolicyRule> {
         // operator never reads these Secrets: it requests only metadata in the response to a patch.
         rule("", &["secrets"], &["create", "patch", "delete"]),
         // Pods are deleted only if they are stuck at an outdated revision, or were removed from their room.
-        // They are patched to set their deletion cost, or to label them as stand-ins for other pods.
+        // They are patched to set their deletion cost, or to label them as temporary replacement pods.
         rule("", &["pods"], &["list", "watch", "patch", "delete"]),
         // PVCs of removed or lost nodes are deleted unless the room retains its volumes. A restore creates a
         // PVC.
@@ -52,9 +52,10 @@ pub(super) fn room_rules() -> Vec<PolicyRule> {
     ]
 }
 
-/// Returns the additional RBAC rules of a cluster-wide operator. They let it check which namespaces have
-/// their own operator, which Kubernetes node holds a pending pod's volume, and whether that node is
-/// permanently gone.
+/// Returns the additional RBAC rules of a cluster-wide operator.
+///
+/// They let the operator find namespaces that have their own operator. They also let it find the Kubernetes
+/// node that holds a pending pod's volume, and check whether that node is permanently gone.
 pub(super) fn cluster_rules() -> Vec<PolicyRule> {
     vec![
         // This rule is not in a Role in the Lease's namespace, because kustomize would move that Role along
@@ -76,7 +77,8 @@ pub(super) fn experiment_rules() -> Vec<PolicyRule> {
     ]
 }
 
-/// Returns the rule that lets the operator bind `role`, the role of experiment pods, and no other role.
+/// Returns a rule that lets the operator create bindings to `role` only. It is used for the role of
+/// experiment pods.
 pub(super) fn bind_rule(role: &str) -> PolicyRule {
     PolicyRule {
         resource_names: Some(vec![role.into()]),
@@ -130,8 +132,10 @@ pub(super) fn user_roles() -> [ClusterRole; 2] {
     ]
 }
 
-/// Returns the rules that let the operator create and read the Secret `name`, which holds the master key for
-/// all control ports. RBAC cannot restrict `create` to a resource name.
+/// Returns the rules that let the operator create and read its master key Secret, `name`.
+///
+/// The master key secures the operator's connections to all chat nodes. The `create` rule covers all Secrets,
+/// because RBAC cannot restrict that verb to a resource name.
 pub(super) fn master_key_rules(name: &str) -> Vec<PolicyRule> {
     let resource_names = Some(vec![name.into()]);
     vec![

@@ -78,8 +78,8 @@ fn items_have_defaults(schema: &serde_json::Value) -> bool {
 
 #[test]
 fn examples_are_rooms_that_pass_validation() {
-    for (name, _, room) in super::examples::rooms() {
-        let mut room: api::ChatRoom = serde_json::from_value(room).unwrap();
+    for super::examples::Example { name, manifest, .. } in super::examples::rooms() {
+        let mut room: api::ChatRoom = serde_json::from_value(manifest).unwrap();
         room.metadata.namespace = Some("default".into());
         room.metadata.uid = Some("uid".into());
         let valid = crate::validate::validate(&room, &Default::default(), &crate::testing::defaults());
@@ -93,9 +93,10 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
     // A metric family without samples is not exported.
     metrics.count_reconcile("ok", Duration::ZERO);
     metrics.count_write("ConfigMap");
-    let of_operator = metrics.text();
-    let of_operator = of_operator.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
-    let of_nodes = [
+    let operator_metrics = metrics.text();
+    let operator_metrics =
+        operator_metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
+    let chat_node_metrics = [
         node_metrics::CONNECTIONS,
         node_metrics::CONNECTIONS_CLOSED,
         node_metrics::MESSAGES,
@@ -109,16 +110,16 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
         node_metrics::READ_ONLY,
         node_metrics::CERTIFICATE_NOT_AFTER_SECONDS,
     ];
-    let served: BTreeSet<_> = of_operator.chain(of_nodes).collect();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts/chatroom-operator/files");
+    let served: BTreeSet<_> = operator_metrics.chain(chat_node_metrics).collect();
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts/chatroom-operator/files");
     for file in ["alerts.yaml", "dashboard.json"] {
-        let text = std::fs::read_to_string(folder.join(file)).unwrap();
+        let text = std::fs::read_to_string(directory.join(file)).unwrap();
         let names = text
             .split(|letter: char| !letter.is_ascii_lowercase() && letter != '_')
             .filter(|word| word.starts_with("chat_") || word.starts_with("chatroom_operator_"));
         for name in names {
             let metric = name.trim_end_matches("_total").trim_end_matches("_bucket");
-            assert!(served.contains(metric), "{file}: no program serves {name}");
+            assert!(served.contains(metric), "{file}: neither the operator nor the chat node exports {name}");
         }
     }
 }

@@ -104,7 +104,8 @@ fn ingress() -> Value {
     }))
 }
 
-/// Returns the values schema of a Gateway API route: the common fields, plus `field` with the given `schema`.
+/// Returns the schema of the Helm values for a Gateway API route. It has the fields common to all routes,
+/// plus `field` with the given `schema`.
 fn route_schema(field: &str, schema: &Value) -> Value {
     object(&json!({
         "enabled": {"type": "boolean"},

@@ -15,17 +15,14 @@ pub(super) fn check(autoscaling: &api::Autoscaling, errors: &mut Errors) {
     }
     let waiting = autoscaling.objective.as_ref().map(|objective| objective.waiting_percent);
     if waiting.is_some_and(|percent| !api::WAITING_PERCENT_RANGE.contains(&percent)) {
-        let (least, most) = api::WAITING_PERCENT_RANGE.into_inner();
-        errors.add(
-            "spec.autoscaling.objective.waitingPercent",
-            format!("write a number from {least} to {most}"),
-        );
+        let (min, max) = api::WAITING_PERCENT_RANGE.into_inner();
+        errors.add("spec.autoscaling.objective.waitingPercent", format!("must be between {min} and {max}"));
     }
-    if let Err((at, problem)) = Schedule::parse(&autoscaling.schedule) {
-        errors.add("spec.autoscaling.schedule", format!("entry {}: {problem}", at + 1));
+    if let Err((index, problem)) = Schedule::parse(&autoscaling.schedule) {
+        errors.add("spec.autoscaling.schedule", format!("entry {}: {problem}", index + 1));
     }
     if autoscaling.cpu_per_node.as_ref().is_some_and(|cpu| quantity::millicores(cpu).is_none()) {
-        let problem = "this is no amount of CPU: write at least 1m, such as 500m";
+        let problem = "must be a CPU quantity of at least 1m, such as 500m";
         errors.add("spec.autoscaling.cpuPerNode", problem.to_owned());
     }
 }
@@ -33,6 +30,6 @@ pub(super) fn check(autoscaling: &api::Autoscaling, errors: &mut Errors) {
 fn check_delay(field: &'static str, text: &DurationText, errors: &mut Errors) {
     let span = errors.parse_duration(field, text);
     if span > api::MAX_SCALING_DELAY {
-        errors.add(field, format!("{span} is too long: write at most {}", api::MAX_SCALING_DELAY));
+        errors.add(field, format!("{span} is too long: the maximum is {}", api::MAX_SCALING_DELAY));
     }
 }

@@ -23,13 +23,15 @@ pub struct Backup {
     /// Label included in the file names of the room's backups. Retention deletes only backups with the same
     /// label.
     pub label: String,
-    /// Whether the label may be stale: the room is not serving, so it may have lost its data unnoticed, and
-    /// the data has no ID that would protect its backups from deletion.
+    /// Whether `label` may be outdated because of an undetected data loss.
+    ///
+    /// This is the case if no node is ready and the room's data has no ID. A new backup could then cause the
+    /// backups of the lost data to be deleted.
     pub may_have_stale_label: bool,
-    /// Delay before a reduced retention setting takes effect.
+    /// Delay before a reduction of `keep` or `keepFor` takes effect.
     pub grace_period: Span,
-    /// Value of [`names::LOWERED_RETENTION_ANNOTATION`]. The planning stage sets it while a reduced retention
-    /// setting is in its grace period.
+    /// Description and deadline of a pending reduction of `keep` or `keepFor`, or `None` if there is none.
+    /// The planning stage sets it, and it is stored in [`names::RETENTION_REDUCTION_ANNOTATION`].
     pub lowered_retention: Option<String>,
 }
 
@@ -42,7 +44,7 @@ pub(super) fn validate_backup(
 ) -> Option<Backup> {
     let spec = chat_room.spec.backup.as_ref()?;
     let data = DataRecord::from_room(chat_room, &observed.objects).data;
-    let is_served = chat_room.status.as_ref().is_some_and(|status| status.ready_replicas > 0);
+    let has_ready_nodes = chat_room.status.as_ref().is_some_and(|status| status.ready_replicas > 0);
     check_location("spec.backup.to", &spec.to, chat_room, defaults, errors);
     Some(Backup {
         keep_for: spec.keep_for.as_ref().map(|text| errors.parse_duration("spec.backup.keepFor", text)),
@@ -54,14 +56,14 @@ pub(super) fn validate_backup(
             .unwrap_or_default(),
         spec: spec.clone(),
         label: backup_label(chat_room, data.as_ref()),
-        may_have_stale_label: !is_served
+        may_have_stale_label: !has_ready_nodes
             && data.is_some_and(|data| data.id.is_none() && data.events.is_some()),
         grace_period,
         lowered_retention: None,
     })
 }
 
-#[allow(deprecated, reason = "`age-keygen` makes classic keys by default")]
+#[allow(deprecated, reason = "`age-keygen` generates X25519 keys by default")]
 fn parse_recipients(encryption: &api::BackupEncryption, errors: &mut Errors) -> Vec<String> {
     let named = |(index, text): (usize, &String)| (format!("recipients[{index}]"), text.clone());
     let inputs: Vec<_> = encryption.recipients.iter().enumerate().map(named).collect();
@@ -69,7 +71,7 @@ fn parse_recipients(encryption: &api::BackupEncryption, errors: &mut Errors) -> 
         key.parse::<age::x25519::Recipient>().is_ok() || key.parse::<age::pq::Recipient>().is_ok()
     };
     let problem = match age_keys::recipients(&inputs, |key| is_valid(key).then(|| key.to_owned())) {
-        Ok(keys) if keys.is_empty() => "recipients is empty: write a public key (age1…)".to_owned(),
+        Ok(keys) if keys.is_empty() => "recipients must contain at least one public key (age1…)".to_owned(),
         Ok(keys) => return keys,
         Err(problem) => problem,
     };
@@ -77,9 +79,10 @@ fn parse_recipients(encryption: &api::BackupEncryption, errors: &mut Errors) -> 
     Vec::new()
 }
 
-/// Returns the label for the room's backup file names, derived from its UID. The label changes after a data
-/// loss, because nodes below feature level 5 cannot otherwise tell the backups of the lost data from their
-/// own, and would delete them.
+/// Returns the label that is included in the file names of the room's backups.
+///
+/// The label is derived from the room's UID, and changes after a data loss. Otherwise, older nodes (below
+/// feature level 5) would mistake the backups of the lost data for their own, and delete them.
 fn backup_label(chat_room: &ChatRoom, data: Option<&RoomData>) -> String {
     let room = names::short_uid(chat_room.metadata.uid.as_deref().unwrap_or_default());
     match data.and_then(|data| data.replaced_at.as_ref()) {
@@ -97,17 +100,19 @@ pub(super) fn check_restore(chat_room: &ChatRoom, defaults: &Defaults, errors: &
     }
 }
 
-/// Checks that the Secret with the restore's private key has no other use. Only the restore pod may receive
-/// the private key, and that pod must not receive the operator's master key.
+/// Checks that the Secret with the backup decryption key is not used for anything else.
+///
+/// Only the restore pod may receive the decryption key, and that pod must not receive the operator's master
+/// key.
 fn check_key_secret(secret: &String, chat_room: &ChatRoom, defaults: &Defaults, errors: &mut Errors) {
-    let of_bucket = chat_room.spec.backup.as_ref().and_then(|backup| match &backup.to {
+    let s3_secret = chat_room.spec.backup.as_ref().and_then(|backup| match &backup.to {
         BackupLocation::S3(s3) => s3.secret_name.as_ref(),
         BackupLocation::Volume(_) => None,
     });
-    let other_use = if of_bucket == Some(secret) {
-        "spec.backup.to.s3.secretName, whose keys every backup gets"
+    let other_use = if s3_secret == Some(secret) {
+        "spec.backup.to.s3.secretName, which every backup pod can read"
     } else if chat_room.spec.chat.accounts.secret_name.as_ref() == Some(secret) {
-        "spec.chat.accounts.secretName, whose keys every node gets"
+        "spec.chat.accounts.secretName, which every chat node can read"
     } else if *secret == names::master_key_secret(&defaults.installation)
         && defaults.operator_namespace == chat_room.metadata.namespace
     {
@@ -116,31 +121,32 @@ fn check_key_secret(secret: &String, chat_room: &ChatRoom, defaults: &Defaults, 
         return;
     };
     let problem =
-        format!("the Secret {secret} is also {other_use}: put the private key into a Secret of its own");
+        format!("Secret {secret} is also used for {other_use}: move the private key to a separate Secret");
     errors.add("spec.restore.privateKeyFrom", problem);
 }
 
 fn check_location(
     field: &'static str,
-    place: &BackupLocation,
+    location: &BackupLocation,
     chat_room: &ChatRoom,
     defaults: &Defaults,
     errors: &mut Errors,
 ) {
-    match place {
+    match location {
         BackupLocation::Volume(volume) => {
             let room = chat_room.metadata.name.as_deref().unwrap_or_default();
             let pod = volume.claim_name.strip_prefix(&names::claim(""));
             if pod.and_then(|pod| names::ordinal(room, pod)).is_some() {
-                let problem = "is the volume of a node: create another PersistentVolumeClaim for backups";
+                let problem =
+                    "is the data volume of a chat node: create a separate PersistentVolumeClaim for backups";
                 errors.add(field, format!("{} {problem}", volume.claim_name));
             }
         }
         BackupLocation::S3(s3) => {
-            let is_of_operator = s3.service_account_name.as_ref() == Some(&defaults.installation)
+            let uses_operator_credentials = s3.service_account_name.as_ref() == Some(&defaults.installation)
                 || s3.secret_name == Some(names::master_key_secret(&defaults.installation));
-            if is_of_operator && defaults.operator_namespace == chat_room.metadata.namespace {
-                let problem = "the operator's own ServiceAccount and master key cannot be used: name others";
+            if uses_operator_credentials && defaults.operator_namespace == chat_room.metadata.namespace {
+                let problem = "must not use the operator's ServiceAccount or master key Secret: use separate credentials";
                 errors.add(field, problem.to_owned());
             }
         }

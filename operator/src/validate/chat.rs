@@ -36,7 +36,7 @@ pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
         ("spec.chat.limits.awayLength", limits.away_length, largest.away_length),
     ] {
         if length > largest {
-            errors.add(field, format!("{length} is too long: write at most {largest}"));
+            errors.add(field, format!("{length} is too long: the maximum is {largest}"));
         }
     }
     for channel in channels {
@@ -44,7 +44,7 @@ pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
             errors.add(
                 "spec.chat.channels",
                 format!(
-                    "the key of {} has {} characters: raise spec.chat.limits.keyLength",
+                    "the key of {} is too long ({} characters): shorten it, or raise spec.chat.limits.keyLength",
                     channel.name,
                     key.len()
                 ),
@@ -74,18 +74,20 @@ pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
     }
 }
 
-/// Parses the deletion IDs in the room's `delete-now` annotation. Yields an error message for each invalid
-/// ID.
+/// Parses the room's `delete-now` annotation, which lists the pending deletions to run immediately. Yields an
+/// error message for each invalid ID.
 pub(crate) fn confirmed_deletions(room: &api::ChatRoom) -> impl Iterator<Item = Result<DeletionId, String>> {
     let text = room.annotations().get(names::DELETE_NOW_ANNOTATION).map_or("", String::as_str);
     text.split(|char: char| char == ',' || char.is_whitespace()).filter(|id| !id.is_empty()).map(str::parse)
 }
 
-/// Returns the confirmed deletion IDs to write to the nodes' configuration. The list is empty unless
-/// deletions are pending, because older nodes reject the `deleteNow` key.
+/// Returns the IDs from the room's `delete-now` annotation, for the nodes' configuration file.
+///
+/// The list is empty unless deletions are pending, because older nodes reject the `deleteNow` key.
 pub(super) fn deletions_for_config(room: &api::ChatRoom) -> Vec<DeletionId> {
-    let is_waiting = room.status.as_ref().is_some_and(|status| !status.pending_deletions.is_empty());
-    confirmed_deletions(room).flatten().filter(|_| is_waiting).collect()
+    let has_pending_deletions =
+        room.status.as_ref().is_some_and(|status| !status.pending_deletions.is_empty());
+    confirmed_deletions(room).flatten().filter(|_| has_pending_deletions).collect()
 }
 
 /// Validates `spec.chat.accounts` and converts it into the nodes' account configuration.
@@ -102,27 +104,31 @@ pub(super) fn accounts_config(chat: &api::Chat, errors: &mut Errors) -> config::
         offline_messages,
     } = &chat.accounts;
     if *required && secret_name.is_none() && oidc.is_none() {
-        let problem = "nobody could connect: people register when they are connected. Create accounts in a Secret, and set secretName, or set oidc";
+        let problem = "nobody could connect, because users can only register an account after connecting. \
+                       Create accounts in a Secret and set secretName, or set oidc";
         errors.add("spec.chat.accounts.required", problem.into());
     }
     if guests.is_some() && !required {
-        let problem = "people connect without a password, unless you also set required: true";
+        let problem = "requires spec.chat.accounts.required: true, because users can otherwise connect without a password";
         errors.add("spec.chat.accounts.guests", problem.into());
     }
-    let of_channels = chat.channels.iter().flat_map(|channel| &channel.operators);
+    let channel_operators = chat.channels.iter().flat_map(|channel| &channel.operators);
     let linked = oidc.iter().flat_map(|oidc| &oidc.links).flatten();
-    let all = (operators.iter().map(|name| ("spec.chat.accounts.operators", name)))
+    let account_names = (operators.iter().map(|name| ("spec.chat.accounts.operators", name)))
         .chain(guests.iter().map(|name| ("spec.chat.accounts.guests", name)))
         .chain(linked.map(|(name, _)| ("spec.chat.accounts.oidc.links", name)))
-        .chain(of_channels.map(|name| ("spec.chat.channels", name)));
-    for (field, name) in all {
+        .chain(channel_operators.map(|name| ("spec.chat.channels", name)));
+    for (field, name) in account_names {
         if !is_valid_nick(name) {
-            errors.add(field, format!("{name:?} is not the name of an account: that is a nick, such as ann"));
+            errors.add(
+                field,
+                format!("{name:?} is not a valid account name: it must be a valid nick, such as ann"),
+            );
         } else if secret_name.is_none() && (oidc.is_none() || field == "spec.chat.accounts.guests") {
             errors.add(
                 field,
                 format!(
-                    "{name} must be an account that you manage, since anybody could register it: create it in a Secret, and set spec.chat.accounts.secretName"
+                    "{name} must be an account that you manage, because any user could otherwise register it: create it in a Secret and set spec.chat.accounts.secretName"
                 ),
             );
         }
@@ -196,43 +202,43 @@ fn check_motd(motd: &str, errors: &mut Errors) {
     let field = "spec.chat.motd";
     let (lines, longest_line) = (motd.lines().count(), motd.lines().map(str::len).max().unwrap_or_default());
     if lines > config::MAX_MOTD_LINES {
-        errors.add(field, format!("has {lines} lines: write at most {}", config::MAX_MOTD_LINES));
+        errors.add(field, format!("has {lines} lines, but at most {} are allowed", config::MAX_MOTD_LINES));
     }
     if longest_line > config::MAX_MOTD_LINE_BYTES {
         errors.add(
             field,
             format!(
-                "has a line of {longest_line} bytes: break it after at most {}",
+                "has a line of {longest_line} bytes, but at most {} are allowed: split the line",
                 config::MAX_MOTD_LINE_BYTES
             ),
         );
     }
     if motd.contains(['\0', '\r']) {
-        errors.add(field, "contains a NUL or a carriage return: remove it".into());
+        errors.add(field, "must not contain NUL or carriage return characters".into());
     }
 }
 
 fn check_channels(
     channels: &[config::DeclaredChannel],
-    name_bytes: u16,
-    topic_bytes: u16,
+    max_name_bytes: u16,
+    max_topic_bytes: u16,
     errors: &mut Errors,
 ) {
     let field = "spec.chat.channels";
     let mut seen = std::collections::BTreeMap::new();
     for channel in channels {
         let name = &channel.name;
-        if name.len() > usize::from(name_bytes) {
+        if name.len() > usize::from(max_name_bytes) {
             errors.add(
                 field,
-                format!("{name} has {} bytes: shorten it, or raise limits.channelLength", name.len()),
+                format!("the name {name} is too long ({} bytes): shorten it, or raise spec.chat.limits.channelLength", name.len()),
             );
         }
-        if channel.topic.len() > usize::from(topic_bytes) {
+        if channel.topic.len() > usize::from(max_topic_bytes) {
             errors.add(
                 field,
                 format!(
-                    "the topic of {name} has {} bytes: shorten it, or raise limits.topicLength",
+                    "the topic of {name} is too long ({} bytes): shorten it, or raise spec.chat.limits.topicLength",
                     channel.topic.len()
                 ),
             );
@@ -241,7 +247,7 @@ fn check_channels(
             errors.add(
                 field,
                 format!(
-                    "{other} and {name} are the same channel, as names are not case-sensitive: remove one"
+                    "{other} and {name} are the same channel, because channel names are case-insensitive: remove one of them"
                 ),
             );
         }

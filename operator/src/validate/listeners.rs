@@ -24,8 +24,9 @@ pub(super) fn node_listeners(
         if let Ok(parsed) = network.parse() {
             trusted_proxies.push(parsed);
         } else {
-            let problem =
-                format!("{network} is not a network: write 10.0.0.0/8, or 192.0.2.1/32 for one address");
+            let problem = format!(
+                "{network} is not a valid CIDR: use a value such as 10.0.0.0/8, or 192.0.2.1/32 for a single address"
+            );
             errors.add("spec.listeners.trustedProxies", problem);
         }
     }
@@ -93,7 +94,7 @@ pub(super) fn stop_delay_seconds(node: &api::Node, service: &api::Service, error
     };
     let span = errors.parse_duration(FIELD, text);
     if span > super::MAX_DRAIN_DURATION {
-        errors.add(FIELD, format!("{span} is too long: write at most {}", super::MAX_DRAIN_DURATION));
+        errors.add(FIELD, format!("{span} is too long: the maximum is {}", super::MAX_DRAIN_DURATION));
     }
     i64::try_from(span.as_secs()).unwrap_or(i64::MAX)
 }

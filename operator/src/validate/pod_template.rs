@@ -15,14 +15,14 @@ const FIELD: &str = "spec.podTemplate";
 
 /// Pod spec fields that users may not set, each with the reason or alternative shown in the error message.
 const FORBIDDEN_POD_FIELDS: [(&str, &str); 9] = [
-    ("activeDeadlineSeconds", "a node runs until it is replaced"),
+    ("activeDeadlineSeconds", "chat nodes must run until they are replaced"),
     ("ephemeralContainers", "use `kubectl debug`"),
-    ("hostNetwork", "two nodes on one Kubernetes node would need the same ports"),
-    ("hostname", "the nodes find each other by their own host names"),
+    ("hostNetwork", "two chat nodes on one Kubernetes node would need the same ports"),
+    ("hostname", "chat nodes rely on their default host names to find each other"),
     ("nodeName", "use nodeSelector or affinity"),
-    ("restartPolicy", "a node that ends is always started again"),
-    ("setHostnameAsFQDN", "the nodes find each other by their own host names"),
-    ("subdomain", "the nodes find each other by their own host names"),
+    ("restartPolicy", "a chat node that exits must always be restarted"),
+    ("setHostnameAsFQDN", "chat nodes rely on their default host names to find each other"),
+    ("subdomain", "chat nodes rely on their default host names to find each other"),
     ("terminationGracePeriodSeconds", "set spec.node.drainDeadline or stopDelay"),
 ];
 
@@ -64,14 +64,14 @@ pub(super) fn parse_pod_template(
     }
 }
 
-/// Rejects a pod template that refers to the operator's ServiceAccount or master key Secret. Only rooms in
-/// the operator's namespace could access them.
+/// Adds an error if the pod template refers to the operator's ServiceAccount or master key Secret. This
+/// matters only for rooms in the operator's namespace.
 pub(super) fn reject_operator_credentials(
     template: &api::PodTemplate,
     installation: &str,
     errors: &mut Errors,
 ) {
-    let remedy = "remove it, or create the room in another namespace than the operator's";
+    let remedy = "remove it, or create the room outside the operator's namespace";
     for field in ["serviceAccountName", "serviceAccount"] {
         if template.spec.get(field).is_some_and(|name| name == installation) {
             errors.add(
@@ -83,7 +83,7 @@ pub(super) fn reject_operator_credentials(
     // Volumes, projected volumes and environment variables can all refer to a Secret, so search every value.
     let master_key = names::master_key_secret(installation);
     if template.spec.values().any(|value| contains_text(value, &master_key)) {
-        errors.add(FIELD, format!("Secret {master_key} has the operator's master key: {remedy}"));
+        errors.add(FIELD, format!("Secret {master_key} contains the operator's master key: {remedy}"));
     }
 }
 
@@ -105,7 +105,7 @@ fn parse_pod_spec(fields: Map<String, Value>) -> Result<PodSpec, String> {
         .map_err(|error| format!("spec.{}: {}", error.path(), error.inner()))?;
     let parsed = serde_json::to_value(&spec).expect("a pod's spec has string keys");
     if let Some(unknown) = find_unknown_field("spec", &fields, &parsed) {
-        return Err(format!("{unknown} is not a field of a pod: see `kubectl explain pod.spec`"));
+        return Err(format!("{unknown} is not a known pod field: see `kubectl explain pod.spec`"));
     }
     let given = fields["containers"].as_array().into_iter().flatten();
     for (container, given) in spec.containers.iter().zip(given) {
@@ -113,7 +113,9 @@ fn parse_pod_spec(fields: Map<String, Value>) -> Result<PodSpec, String> {
     }
     let volumes = spec.volumes.iter().flatten().map(|volume| volume.name.as_str());
     if let Some(name) = volumes.into_iter().find(|name| build::RESERVED_VOLUME_NAMES.contains(name)) {
-        return Err(format!("spec.volumes: the operator has a volume {name} of its own: use another name"));
+        return Err(format!(
+            "spec.volumes: the volume name {name} is reserved by the operator: use another name"
+        ));
     }
     Ok(spec)
 }
@@ -121,15 +123,15 @@ fn parse_pod_spec(fields: Map<String, Value>) -> Result<PodSpec, String> {
 fn check_container(container: &Container, given: &Value) -> Result<(), String> {
     let name = container.name.as_str();
     if name.is_empty() {
-        return Err("spec.containers: an element has no name: use chat-node to add to the node's own".into());
+        return Err("spec.containers: a container has no name: set one, or use the name chat-node to extend the chat node's container".into());
     }
-    let place = format!("spec.containers[{name}]");
+    let path = format!("spec.containers[{name}]");
     if !matches!(name, names::NODE_CONTAINER | names::STORE_CONTAINER) {
         let ports = container.ports.iter().flatten().filter_map(|port| port.name.as_deref());
         return match ports.into_iter().find(|port| names::CONTAINER_PORTS.contains(port)) {
-            Some(port) => {
-                Err(format!("{place}.ports: the node has a port {port} of its own: use another name"))
-            }
+            Some(port) => Err(format!(
+                "{path}.ports: the port name {port} is reserved for the chat node: use another name"
+            )),
             None => Ok(()),
         };
     }
@@ -142,18 +144,21 @@ fn check_container(container: &Container, given: &Value) -> Result<(), String> {
             (names::NODE_CONTAINER, "image") => "set spec.node.image",
             (names::NODE_CONTAINER, "imagePullPolicy") => "set spec.node.imagePullPolicy",
             (names::NODE_CONTAINER, "resources") => "set spec.node.resources",
-            (_, "image") => "start the operator with another --store-image",
-            _ => "the operator sets it",
+            (_, "image") => "set the operator's --store-image flag",
+            _ => "it is managed by the operator",
         };
-        return Err(format!("{place}.{field} cannot be set: {remedy}"));
+        return Err(format!("{path}.{field} cannot be set: {remedy}"));
     }
     if let Some(variable) = container.env.iter().flatten().find(|env| env.name.starts_with("CHAT_")) {
-        return Err(format!("{place}.env: the operator sets the variables CHAT_*: remove {}", variable.name));
+        return Err(format!(
+            "{path}.env: variables named CHAT_* are reserved by the operator: remove {}",
+            variable.name
+        ));
     }
     let mounts = container.volume_mounts.iter().flatten();
     match mounts.into_iter().find(|mount| build::is_reserved_mount_path(&mount.mount_path)) {
         Some(mount) => Err(format!(
-            "{place}.volumeMounts: the operator mounts something at {} itself: use another path",
+            "{path}.volumeMounts: the mount path {} is reserved by the operator: use another path",
             mount.mount_path
         )),
         None => Ok(()),
@@ -179,8 +184,8 @@ fn quote_quantities(spec: &mut Value) {
     }
 }
 
-/// Returns the path of the first field that is in `given` but not in `parsed`, which means that
-/// deserialization ignored it as unknown.
+/// Returns the path of the first unknown field: a field that is in `given`, but was dropped when `given` was
+/// deserialized into `parsed`.
 fn find_unknown_field(path: &str, given: &Value, parsed: &Value) -> Option<String> {
     match (given, parsed) {
         (Value::Object(given), Value::Object(parsed)) => {
@@ -192,11 +197,11 @@ fn find_unknown_field(path: &str, given: &Value, parsed: &Value) -> Option<Strin
                 }
             })
         }
-        (Value::Array(given), Value::Array(parsed)) => given
-            .iter()
-            .zip(parsed)
-            .enumerate()
-            .find_map(|(at, (given, parsed))| find_unknown_field(&format!("{path}[{at}]"), given, parsed)),
+        (Value::Array(given), Value::Array(parsed)) => {
+            given.iter().zip(parsed).enumerate().find_map(|(index, (given, parsed))| {
+                find_unknown_field(&format!("{path}[{index}]"), given, parsed)
+            })
+        }
         _ => None,
     }
 }

@@ -12,17 +12,18 @@ pub(super) fn config_hash(config: &NodeConfig, observed: &Observed) -> String {
     let cannot_reload =
         |view: &NodeView| matches!(view, NodeView::Reported(status) if status.config_revision.is_none());
     match deployed_hashes(observed) {
-        Some((hash, fixed))
-            if fixed == build::hash(&config.fixed_part()) && !observed.nodes.values().any(cannot_reload) =>
+        Some(ConfigHashes { template, non_reloadable })
+            if non_reloadable == build::hash(&config.fixed_part())
+                && !observed.nodes.values().any(cannot_reload) =>
         {
-            hash
+            template
         }
         _ => build::hash(config),
     }
 }
 
-/// Returns the value of the ChatRoom's restart annotation, or `None` if it is unset, empty or already in the
-/// pod template.
+/// Returns the value of the ChatRoom's restart annotation if it requests a new restart. Returns `None` if the
+/// annotation is unset, empty or already in the pod template.
 pub(super) fn pending_request(chat_room: &ChatRoom, observed: &Observed) -> Option<String> {
     let request = annotation(&chat_room.metadata, names::RESTART_ANNOTATION)?;
     (!request.is_empty() && applied_request(observed).as_ref() != Some(&request)).then_some(request)
@@ -34,24 +35,34 @@ pub(super) fn pending_request(chat_room: &ChatRoom, observed: &Observed) -> Opti
 /// The annotation is kept there even if a tool replaces the ChatRoom without it, because removing it would
 /// restart the nodes again.
 pub(super) fn applied_request(observed: &Observed) -> Option<String> {
-    let request = |of: &ObjectMeta| annotation(of, names::RESTART_ANNOTATION);
+    let request = |metadata: &ObjectMeta| annotation(metadata, names::RESTART_ANNOTATION);
     match workload(observed) {
         Some((_, template)) => request(template.metadata.as_ref()?),
         None => request(&observed.pods.iter().max_by_key(|pod| &pod.metadata.creation_timestamp)?.metadata),
     }
 }
 
-/// Returns two hashes of the deployed configuration: the hash in the pod template, and the hash of the
-/// settings that cannot be reloaded. Returns `None` if they cannot be determined.
-fn deployed_hashes(observed: &Observed) -> Option<(String, String)> {
+/// Hashes of the configuration that is deployed to a room's nodes.
+struct ConfigHashes {
+    /// Configuration hash in the pod template.
+    template: String,
+    /// Hash of the settings that the nodes cannot reload without a restart.
+    non_reloadable: String,
+}
+
+/// Returns the hashes of the deployed configuration, or `None` if they cannot be determined.
+fn deployed_hashes(observed: &Observed) -> Option<ConfigHashes> {
     if let Some((workload, template)) = workload(observed) {
-        let hash = annotation(template.metadata.as_ref()?, names::CONFIG_ANNOTATION)?;
-        return Some((hash, annotation(workload, names::FIXED_CONFIG_ANNOTATION)?));
+        return Some(ConfigHashes {
+            template: annotation(template.metadata.as_ref()?, names::CONFIG_ANNOTATION)?,
+            non_reloadable: annotation(workload, names::FIXED_CONFIG_ANNOTATION)?,
+        });
     }
     // The StatefulSet is being recreated while its pods keep running, possibly in the middle of a rollout.
     let mut hashes = observed.pods.iter().map(|pod| annotation(&pod.metadata, names::CONFIG_ANNOTATION));
     let hash = hashes.next()?.filter(|first| hashes.all(|other| other.as_ref() == Some(first)))?;
-    Some((hash, build::hash(&build::read_config(observed.objects.config_map.as_deref()?)?.fixed_part())))
+    let config = build::read_config(observed.objects.config_map.as_deref()?)?;
+    Some(ConfigHashes { template: hash, non_reloadable: build::hash(&config.fixed_part()) })
 }
 
 fn workload(observed: &Observed) -> Option<(&ObjectMeta, &PodTemplateSpec)> {
@@ -60,6 +71,6 @@ fn workload(observed: &Observed) -> Option<(&ObjectMeta, &PodTemplateSpec)> {
     set.or(objects.deployment.as_ref().map(|deployment| (&deployment.metadata, &deployment.spec.template)))
 }
 
-fn annotation(of: &ObjectMeta, key: &str) -> Option<String> {
-    of.annotations.as_ref()?.get(key).cloned()
+fn annotation(metadata: &ObjectMeta, key: &str) -> Option<String> {
+    metadata.annotations.as_ref()?.get(key).cloned()
 }

@@ -21,7 +21,7 @@ fn valid(spec: serde_json::Value) -> Room {
 }
 
 #[test]
-fn smallest_room_uses_the_defaults_of_the_nodes() {
+fn minimal_room_uses_the_node_defaults() {
     let room = valid(json!({"mode": {"stateful": {}}}));
     assert_eq!(
         room.config,
@@ -45,12 +45,12 @@ fn smallest_room_uses_the_defaults_of_the_nodes() {
     );
     let Listeners { irc, web, admin, .. } = room.config.listeners;
     let addresses = [irc.unwrap().address, web.unwrap().address, admin].map(|address| address.to_string());
-    assert_eq!(addresses, ["0.0.0.0:6667", "0.0.0.0:8080", "0.0.0.0:9090"], "earlier nodes know only these");
+    assert_eq!(addresses, ["0.0.0.0:6667", "0.0.0.0:8080", "0.0.0.0:9090"], "older nodes support only these");
     assert_eq!((room.image.as_str(), room.spec_replicas), ("chat-node:1", None));
 }
 
 #[test]
-fn settings_reach_the_node() {
+fn spec_settings_are_copied_to_the_node_config() {
     let room = valid(json!({
         "mode": {"stateful": {"shards": 9, "tolerate": {"nodeFailures": 2}}},
         "node": {"workers": 3, "featureLevel": 1, "resumeWindow": "15m", "maxConnections": 7, "commandBurst": 8, "commandsPerSecond": 9, "logLevel": "debug", "logFormat": "json"},
@@ -78,7 +78,7 @@ fn settings_reach_the_node() {
 }
 
 #[test]
-fn configuration_survives_the_config_map() {
+fn config_round_trips_through_the_config_map() {
     let room = valid(json!({
         "mode": {"stateful": {}},
         "chat": {"motd": "it's: \"# quoted\"\n  - and odd", "channels": [{"name": "#ä{}", "topic": "yes"}]},
@@ -113,17 +113,17 @@ fn all_errors_are_reported_at_once_with_remedies() {
     assert_eq!(
         found,
         [
-            "spec.chat.channels: #Lounge and #lounge are the same channel, as names are not case-sensitive: remove one",
-            "spec.chat.channels: #toolong has 8 bytes: shorten it, or raise limits.channelLength",
-            "spec.chat.channels: the topic of #toolong has 4 bytes: shorten it, or raise limits.topicLength",
+            "spec.chat.channels: #Lounge and #lounge are the same channel, because channel names are case-insensitive: remove one of them",
+            "spec.chat.channels: the name #toolong is too long (8 bytes): shorten it, or raise spec.chat.limits.channelLength",
+            "spec.chat.channels: the topic of #toolong is too long (4 bytes): shorten it, or raise spec.chat.limits.topicLength",
             "spec.node.resumeWindow: `9999d` is too long: at most 3650d",
-            "spec.node.drainDeadline: 1h is too long: write at most 10m",
+            "spec.node.drainDeadline: 1h is too long: the maximum is 10m",
         ]
     );
 }
 
 #[test]
-fn values_that_nodes_refuse_are_errors() {
+fn values_that_nodes_would_reject_fail_validation() {
     let found = error_messages(json!({
         "mode": {"stateful": {}},
         "node": {"resumeWindow": "31d", "drainDeadline": "0s"},
@@ -136,19 +136,19 @@ fn values_that_nodes_refuse_are_errors() {
     assert_eq!(
         found,
         [
-            "spec.chat.motd: has 201 lines: write at most 200",
-            "spec.chat.motd: has a line of 401 bytes: break it after at most 400",
-            "spec.chat.limits.topicLength: 391 is too long: write at most 390",
-            "spec.chat.limits.kickLength: 400 is too long: write at most 390",
-            "spec.chat.history.maxAge: 0s is too short: write at least 1s",
-            "spec.node.resumeWindow: 31d is too long: write at most 30d",
-            "spec.node.drainDeadline: 0s is too short: write at least 1s",
+            "spec.chat.motd: has 201 lines, but at most 200 are allowed",
+            "spec.chat.motd: has a line of 401 bytes, but at most 400 are allowed: split the line",
+            "spec.chat.limits.topicLength: 391 is too long: the maximum is 390",
+            "spec.chat.limits.kickLength: 400 is too long: the maximum is 390",
+            "spec.chat.history.maxAge: 0s is too short: the minimum is 1s",
+            "spec.node.resumeWindow: 31d is too long: the maximum is 30d",
+            "spec.node.drainDeadline: 0s is too short: the minimum is 1s",
         ]
     );
 }
 
 #[test]
-fn origins_may_be_written_in_upper_case() {
+fn origins_are_converted_to_lowercase() {
     let room = valid(json!({
         "mode": {"stateful": {}},
         "listeners": {"web": {"allowedOrigins": ["https://Chat.Example.org"]}},
@@ -169,7 +169,7 @@ fn foreign_workload_is_reported() {
         Observed { foreign_objects: vec!["StatefulSet default/lounge".into()], ..Observed::default() };
     let errors = validate(&small_room(), &observed, &defaults()).unwrap_err();
     assert_eq!(errors, [UserError::NameTaken { object: "StatefulSet default/lounge".into() }]);
-    assert!(errors[0].to_string().contains("delete it, or give the room another name"));
+    assert!(errors[0].to_string().contains("delete that object, or give the ChatRoom a different name"));
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn uid_identifies_a_stateless_room_in_its_store() {
 }
 
 #[test]
-fn tls_listeners_use_the_room_s_certificates_and_are_disabled_by_default() {
+fn tls_listeners_use_the_configured_certificates_and_are_disabled_by_default() {
     let room = valid(json!({
         "mode": {"stateful": {}},
         "listeners": {"web": {"enabled": false}, "ircs": {"port": 7000, "certificateSecret": "a", "stsDuration": "30d"}, "webs": {"port": 443, "certificateSecret": "b"}},
@@ -215,13 +215,13 @@ fn with_pod(spec: &serde_json::Value) -> serde_json::Value {
 }
 
 #[test]
-fn pod_template_that_would_break_the_room_is_refused_with_the_remedy() {
-    for (spec, words) in [
+fn pod_template_that_would_break_the_room_is_rejected_with_a_remedy() {
+    for (spec, expected) in [
         (json!({"terminationGracePeriodSeconds": 5}), "set spec.node.drainDeadline"),
         (json!({"hostNetwork": true}), "the same ports"),
-        (json!({"nodeSelektor": {"a": "b"}}), "spec.nodeSelektor is not a field of a pod"),
+        (json!({"nodeSelektor": {"a": "b"}}), "spec.nodeSelektor is not a known pod field"),
         (json!({"nodeSelector": {"a": 5}}), "spec.nodeSelector.a: invalid type"),
-        (json!({"volumes": [{"name": "data", "emptyDir": {}}]}), "a volume data of its own"),
+        (json!({"volumes": [{"name": "data", "emptyDir": {}}]}), "the volume name data is reserved"),
         (json!({"containers": [{"image": "x"}]}), "has no name"),
         (json!({"containers": [{"name": "chat-node", "image": "x"}]}), "set spec.node.image"),
         (json!({"containers": [{"name": "chat-node", "resources": {}}]}), "set spec.node.resources"),
@@ -232,11 +232,11 @@ fn pod_template_that_would_break_the_room_is_refused_with_the_remedy() {
         ),
         (
             json!({"containers": [{"name": "proxy", "ports": [{"name": "irc", "containerPort": 1}]}]}),
-            "a port irc of its own",
+            "the port name irc is reserved",
         ),
     ] {
         let found = error_messages(with_pod(&spec));
-        assert!(matches!(&found[..], [one] if one.contains(words)), "{spec}: {found:?}");
+        assert!(matches!(&found[..], [one] if one.contains(expected)), "{spec}: {found:?}");
     }
     let labels = json!({"labels": {"chatroom.dev/room": "x"}, "annotations": {"team": "a"}});
     let found = error_messages(json!({"mode": {"stateful": {}}, "podTemplate": {"metadata": labels}}));
@@ -247,7 +247,7 @@ fn pod_template_that_would_break_the_room_is_refused_with_the_remedy() {
 }
 
 #[test]
-fn pod_template_is_read_as_the_api_server_reads_pods() {
+fn pod_template_accepts_nulls_and_numeric_quantities() {
     let spec = json!({
         "volumes": [{"name": "tmp", "emptyDir": {}}],
         "nodeSelector": null,
@@ -269,17 +269,17 @@ fn pull_secrets_of_the_operator_and_the_room_are_combined() {
 }
 
 #[test]
-fn trusted_proxies_are_networks() {
+fn trusted_proxies_must_be_cidrs() {
     let listeners =
         |network: &str| json!({"mode": {"stateful": {}}, "listeners": {"trustedProxies": [network]}});
     assert_eq!(valid(listeners("10.0.0.0/8")).config.listeners.trusted_proxies[0].to_string(), "10.0.0.0/8");
     let found = error_messages(listeners("proxy.example.org"));
-    assert!(found[0].contains("write 10.0.0.0/8"), "{found:?}");
+    assert!(found[0].contains("such as 10.0.0.0/8"), "{found:?}");
 }
 
 #[test]
 fn nodes_listen_on_ipv6_where_it_is_used() {
-    let variables = |room: &Room| {
+    let listen_address = |room: &Room| {
         let build_inputs = build::BuildInputs {
             revision: 1,
             certificates_hash: String::new(),
@@ -296,20 +296,25 @@ fn nodes_listen_on_ipv6_where_it_is_used() {
         let env = set.spec.template.spec.as_ref().unwrap().containers[0].env.clone().unwrap();
         env.into_iter().find(|variable| variable.name == "CHAT_ANY_ADDRESS").and_then(|found| found.value)
     };
-    assert_eq!(variables(&valid(json!({"mode": {"stateful": {}}}))), None, "an upgrade rolls no room for it");
+    assert_eq!(
+        listen_address(&valid(json!({"mode": {"stateful": {}}}))),
+        None,
+        "an operator upgrade must not restart IPv4 rooms"
+    );
     let dual = valid(json!({"mode": {"stateful": {}}, "service": {"ipFamilyPolicy": "PreferDualStack"}}));
-    assert_eq!(variables(&dual).as_deref(), Some("::"));
+    assert_eq!(listen_address(&dual).as_deref(), Some("::"));
     let defaults = Defaults { cluster_prefers_ipv6: true, ..defaults() };
-    let only = validate(&small_room(), &Observed::default(), &defaults).unwrap();
-    assert_eq!(variables(&only).as_deref(), Some("::"));
+    let ipv6_only = validate(&small_room(), &Observed::default(), &defaults).unwrap();
+    assert_eq!(listen_address(&ipv6_only).as_deref(), Some("::"));
 }
 
 #[test]
-fn room_beside_the_operator_cannot_take_its_rights() {
-    let beside = Defaults { operator_namespace: Some("default".into()), ..crate::testing::defaults() };
-    let elsewhere = Defaults { operator_namespace: Some("system".into()), ..beside.clone() };
+fn room_in_the_operator_namespace_cannot_use_its_credentials() {
+    let same_namespace =
+        Defaults { operator_namespace: Some("default".into()), ..crate::testing::defaults() };
+    let other_namespace = Defaults { operator_namespace: Some("system".into()), ..same_namespace.clone() };
     let key = serde_json::json!({"volumes": [{"name": "key", "secret": {"secretName": "chatroom-operator-control"}}]});
-    for (spec, is_refused) in [
+    for (spec, is_rejected) in [
         (serde_json::json!({"serviceAccountName": "chatroom-operator"}), true),
         (serde_json::json!({"serviceAccount": "chatroom-operator"}), true),
         (key, true),
@@ -317,7 +322,7 @@ fn room_beside_the_operator_cannot_take_its_rights() {
     ] {
         let mut room = crate::testing::small_room();
         room.spec.pod_template = serde_json::from_value(serde_json::json!({"spec": spec})).unwrap();
-        assert_eq!(validate(&room, &Observed::default(), &beside).is_err(), is_refused, "{spec}");
-        assert!(validate(&room, &Observed::default(), &elsewhere).is_ok(), "{spec}");
+        assert_eq!(validate(&room, &Observed::default(), &same_namespace).is_err(), is_rejected, "{spec}");
+        assert!(validate(&room, &Observed::default(), &other_namespace).is_ok(), "{spec}");
     }
 }

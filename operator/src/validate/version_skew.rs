@@ -4,8 +4,10 @@ use contract::feature_level;
 
 use crate::{api::ChatRoom, build, names, observe::Observed};
 
-/// Returns the number of tolerated node failures to write to the nodes' configuration. This is `declared`,
-/// unless the log's feature level is too low to support changing it, in which case the current value is kept.
+/// Returns the number of tolerated node failures to write to the nodes' configuration.
+///
+/// This is normally `declared`, the value in the spec. If the log's feature level (format version) is too low
+/// to allow a change, the currently configured value is returned.
 pub(super) fn configured_tolerance(chat_room: &ChatRoom, declared: u16, observed: &Observed) -> u16 {
     let is_fixed = chat_room.status.as_ref().is_some_and(|status| {
         status.cluster.is_some() && status.feature_level < Some(feature_level::AGREED_TOLERANCE)
@@ -14,8 +16,10 @@ pub(super) fn configured_tolerance(chat_room: &ChatRoom, declared: u16, observed
     if is_fixed { configured().unwrap_or(declared) } else { declared }
 }
 
-/// Returns the currently deployed node image if a newer operator has raised the log's feature level beyond
-/// what this operator's default image can read. Otherwise returns `None`.
+/// Returns the deployed node image if the room must stay on it, and otherwise `None`.
+///
+/// This is the case after an operator downgrade, if this operator's default image is too old to read the
+/// room's log.
 pub(super) fn newer_image(chat_room: &ChatRoom, observed: &Observed) -> Option<String> {
     chat_room.status.as_ref()?.feature_level.filter(|&level| level > feature_level::SUPPORTED)?;
     let objects = &observed.objects;

@@ -10,7 +10,7 @@ pub(super) async fn admin_request<T: Send + 'static>(
     request: impl FnOnce(Admin) -> T + Send + 'static,
 ) -> T {
     match tokio::task::spawn_blocking(move || request(Admin::at(node))).await {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(error) => resume_unwind(error.into_panic()),
     }
 }

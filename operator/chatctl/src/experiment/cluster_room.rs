@@ -51,11 +51,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for a new room to become ready. The cluster may first have to add Kubernetes nodes and pull
 /// images.
 const READY_TIMEOUT: Duration = Duration::from_secs(20 * 60);
-/// Timeout for the pods of a deleted room to terminate. The clients have already left, so there is nothing to
-/// drain.
+/// Timeout for the pods of a deleted room to terminate.
+///
+/// All clients have disconnected by then, so no time is needed for draining.
 const TERMINATION_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Longest API server outage that a run tolerates.
+/// Maximum duration of a Kubernetes API server outage that an experiment tolerates.
 const MAX_API_OUTAGE: Duration = Duration::from_secs(30);
 /// Timeout for an HPA to get its first CPU metrics for new pods. Some metrics servers need a minute.
 const HPA_METRICS_TIMEOUT: Duration = Duration::from_secs(180);
@@ -73,13 +74,14 @@ pub(crate) struct ClusterRoom {
     replicas: u32,
 }
 
-/// Builds the ChatRoom for a trial from the arm's room spec, with the overrides that experiments require.
+/// Builds the ChatRoom object for one experiment run, overriding the settings that the experiment depends on.
 fn build_chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &OwnerReference) -> ChatRoom {
     let arm = trial.arm;
     let replicas = Some(i32::try_from(trial.initial_replicas()).unwrap_or(i32::MAX));
     // Autoscaling is enabled later, because it would shrink the room before the clients connect.
     let mut spec = ChatRoomSpec { replicas, autoscaling: None, ..arm.room.clone() };
-    // All clients come from one pod, also those that return to a full node.
+    // All clients connect from one pod. The per-address limit must not reject them, even when they reconnect
+    // to a full node.
     spec.node.max_connections_per_address = config::MAX_CONNECTIONS;
     if let Mode::Stateful(stateful) = &mut spec.mode {
         stateful.storage.retain = Retain::Delete;
@@ -106,8 +108,9 @@ fn build_chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &Owne
     room
 }
 
-/// Sets the environment variable that lets the experiment crash a chat node. Returns `None` if the pod
-/// template is malformed, which the operator then reports.
+/// Sets the environment variable that enables the chat nodes' crash endpoint.
+///
+/// Returns `None` if the pod template is malformed. The operator reports that error later.
 fn allow_crashes(spec: &mut ChatRoomSpec) -> Option<()> {
     let pod = &mut spec.pod_template.get_or_insert_default().spec;
     let containers = pod.entry("containers").or_insert_with(|| json!([])).as_array_mut()?;
@@ -122,7 +125,9 @@ fn allow_crashes(spec: &mut ChatRoomSpec) -> Option<()> {
 }
 
 impl ClusterRoom {
-    /// Creates the trial's ChatRoom and waits until it is Ready, passing its status messages to `progress`.
+    /// Creates the ChatRoom for one experiment run and waits until it is Ready.
+    ///
+    /// While waiting, passes the ChatRoom's status messages to `progress`.
     pub(crate) async fn start(
         client: &Client,
         namespace: &str,
@@ -139,8 +144,9 @@ impl ClusterRoom {
         let port = arm.room.listeners.irc.port;
         let host = format!("{}.{namespace}.svc", names::client_service(name));
         let address =
-            lookup_host((host.as_str(), port)).await.with_context(|| format!("cannot find {host}"))?;
-        let address = address.into_iter().next().with_context(|| format!("{host} has no address"))?;
+            lookup_host((host.as_str(), port)).await.with_context(|| format!("cannot resolve {host}"))?;
+        let address =
+            address.into_iter().next().with_context(|| format!("{host} did not resolve to any address"))?;
         let scaling = match arm.scaler {
             Scaler::BuiltIn { .. } => Scaling::None,
             _ => trial.scaling()?,
@@ -162,7 +168,7 @@ impl ClusterRoom {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// Fetches the ChatRoom (`None` if it was deleted) and its pods.
+    /// Fetches the ChatRoom and its pods. The ChatRoom is `None` if it was deleted.
     async fn fetch_room_and_pods(&self) -> Result<(Option<ChatRoom>, Vec<Pod>)> {
         let rooms = self.rooms();
         let (room, pods) = tokio::join!(rooms.get_opt(&self.name), self.pods());
@@ -175,9 +181,9 @@ impl ClusterRoom {
 
     async fn pods(&self) -> Result<Vec<Pod>> {
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
-        let of_room = ListParams::default().labels(&names::selector_text(&self.name));
+        let selector = ListParams::default().labels(&names::selector_text(&self.name));
         Ok(pods
-            .list(&of_room)
+            .list(&selector)
             .await
             .map_err(simplify_kube_error)
             .context("cannot list the pods of the room")?
@@ -186,8 +192,8 @@ impl ClusterRoom {
 }
 
 fn is_condition_true(room: &ChatRoom, type_: &str) -> bool {
-    let found = room.status.as_ref().and_then(|status| find(&status.conditions, type_));
-    found.is_some_and(|found| found.status == "True")
+    let condition = room.status.as_ref().and_then(|status| find(&status.conditions, type_));
+    condition.is_some_and(|condition| condition.status == "True")
 }
 
 /// Returns the room's status message, or an error if its `Stalled` condition is true.
@@ -195,7 +201,7 @@ fn status_message(room: &ChatRoom) -> Result<&str> {
     let message = room.status.as_ref().map_or("", |status| &status.message);
     ensure!(
         !is_condition_true(room, condition_types::STALLED),
-        "the ChatRoom {}: {message}",
+        "the ChatRoom {} is stalled: {message}",
         room.name_any()
     );
     Ok(message)
@@ -246,7 +252,7 @@ impl Room for ClusterRoom {
             let patched = self.rooms().patch(name, &PatchParams::default(), &patch).await;
             patched
                 .map_err(simplify_kube_error)
-                .with_context(|| format!("cannot give the ChatRoom {name} its autoscaler"))?;
+                .with_context(|| format!("cannot enable autoscaling for the ChatRoom {name}"))?;
         }
         if let Scaler::Hpa(hpa) = &arm.scaler
             && matches!(hpa.target, Target::CpuPercent(_))
@@ -254,37 +260,38 @@ impl Room for ClusterRoom {
             let room = self.rooms().get(name).await.map_err(simplify_kube_error);
             let room = room.with_context(|| format!("cannot read the ChatRoom {name}"))?;
             create_autoscaler(client, namespace, &room, hpa.spec(arm.min, arm.max)).await?;
-            let waits = format!("{}: waiting for the autoscaler's first measurement", arm.name);
-            wait_for_autoscaler(client, namespace, name, async || progress(&waits).await).await?;
+            let message = format!("{}: waiting for the autoscaler's first measurement", arm.name);
+            wait_for_autoscaler(client, namespace, name, async || progress(&message).await).await?;
         }
         Ok(())
     }
 
     async fn observe(&mut self) -> Result<()> {
         let (room, pods) = match self.fetch_room_and_pods().await {
-            Ok(seen) => seen,
+            Ok(fetched) => fetched,
             // Keep the previous observation during a short API server outage.
             Err(_) if self.last_observed.elapsed() < MAX_API_OUTAGE => return Ok(()),
             Err(error) => return Err(error),
         };
         self.last_observed = Instant::now();
-        let room = room.with_context(|| format!("somebody deleted the ChatRoom {}", self.name))?;
+        let room = room.with_context(|| format!("the ChatRoom {} was deleted during the run", self.name))?;
         status_message(&room)?;
         self.replicas =
             room.spec.replicas.and_then(|replicas| replicas.try_into().ok()).unwrap_or(self.replicas);
-        let has_ended = |pod: &Pod| {
+        let has_terminated = |pod: &Pod| {
             let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
             matches!(phase, Some("Failed" | "Succeeded"))
         };
-        let running: Vec<&Pod> = pods.iter().filter(|pod| !has_ended(pod)).collect();
+        let running: Vec<&Pod> = pods.iter().filter(|pod| !has_terminated(pod)).collect();
         let counts = join_all(running.iter().map(|pod| fetch_connection_count(pod))).await;
-        let before = std::mem::take(&mut self.nodes);
+        let previous_nodes = std::mem::take(&mut self.nodes);
         for (pod, connections) in running.into_iter().zip(counts) {
             let name = pod.name_any().into();
             // If a node does not respond in time, keep its last known connection count.
-            let known = || before.iter().find(|node| node.name == name).map(|node| node.connections);
+            let last_known =
+                || previous_nodes.iter().find(|node| node.name == name).map(|node| node.connections);
             self.nodes.push(Node {
-                connections: connections.or_else(known).unwrap_or_default(),
+                connections: connections.or_else(last_known).unwrap_or_default(),
                 serves: pods::is_ready(pod) && pod.metadata.deletion_timestamp.is_none(),
                 name,
             });
@@ -327,8 +334,9 @@ impl Room for ClusterRoom {
         let pod = pods.iter().find(|pod| pods::is_ready(pod));
         let node = conditions::fetch_node_version(pod.and_then(admin_address)).await;
         let containers = pod.and_then(|pod| pod.spec.as_ref()).into_iter().flat_map(|spec| &spec.containers);
-        let own = containers.filter(|container| container.name == names::NODE_CONTAINER);
-        let images = own.filter_map(|container| Some(format!("image {}", container.image.as_ref()?)));
+        let node_containers = containers.filter(|container| container.name == names::NODE_CONTAINER);
+        let images =
+            node_containers.filter_map(|container| Some(format!("image {}", container.image.as_ref()?)));
         let kubernetes = self.client.apiserver_version().await.ok();
         let kubernetes = kubernetes.map(|version| format!("Kubernetes {}", version.git_version));
         // chatctl runs from the operator's image, so both have the same version.
@@ -339,17 +347,17 @@ impl Room for ClusterRoom {
     async fn kill(&mut self, nodes: u32) -> Result<bool> {
         let chosen: Vec<&Node> = self.nodes.iter().filter(|node| node.serves).take(nodes as usize).collect();
         let all = self.pods().await?;
-        let doomed = all.iter().filter(|pod| chosen.iter().any(|node| *node.name == pod.name_any()));
+        let chosen_pods = all.iter().filter(|pod| chosen.iter().any(|node| *node.name == pod.name_any()));
         // Older chat nodes do not have the crash endpoint.
-        let crashes = doomed.filter_map(admin_address).map(|admin| admin_request(admin, Admin::crash));
+        let crashes = chosen_pods.filter_map(admin_address).map(|admin| admin_request(admin, Admin::crash));
         let have_crashed = join_all(crashes).await.into_iter().all(|has_crashed| has_crashed);
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
-        let at_once = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
+        let immediately = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
         for node in chosen {
-            pods.delete(&node.name, &at_once)
+            pods.delete(&node.name, &immediately)
                 .await
                 .map_err(simplify_kube_error)
-                .with_context(|| format!("cannot kill {}", node.name))?;
+                .with_context(|| format!("cannot kill the pod {}", node.name))?;
         }
         Ok(have_crashed)
     }
@@ -414,7 +422,7 @@ async fn wait_for_autoscaler(
         if start.elapsed() > HPA_METRICS_TIMEOUT {
             let message = active.and_then(|active| active.message).unwrap_or_default();
             bail!(
-                "the HorizontalPodAutoscaler does not know the CPU of the nodes; does the cluster have a metrics server? {message}"
+                "the HorizontalPodAutoscaler {name} has no CPU metrics for the chat nodes. Check that the cluster runs a metrics server. {message}"
             );
         }
         progress().await;

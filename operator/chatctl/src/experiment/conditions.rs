@@ -15,8 +15,8 @@ use super::admin::admin_request;
 
 /// Duration for which the host's background CPU usage is sampled before a run.
 const BASELINE_DURATION: Duration = Duration::from_secs(1);
-/// Maximum CPU pressure or background CPU usage, in percent. Above it, measured latencies reflect the host
-/// more than the room.
+/// Maximum CPU pressure or background CPU usage, in percent, at which a run's latency measurements are still
+/// reliable.
 const MAX_DISTURBANCE_PERCENT: f64 = 25.0;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -25,13 +25,17 @@ pub(crate) struct RunConditions {
     /// Start time of the load, as an RFC 3339 timestamp.
     pub(crate) started: String,
     /// Names and versions of the software used in the run.
+    #[serde(rename = "programs")]
     pub(crate) programs: Vec<String>,
     /// CPU utilization of the host just before the run, in percent. `None` if it could not be read.
+    #[serde(rename = "otherWorkPercent")]
     pub(crate) other_work_percent: Option<f64>,
-    /// Percentage of the run in which at least one process on the host waited for a CPU (Linux PSI). `None`
-    /// if the kernel does not report it.
+    /// Percentage of the run's duration in which at least one process waited for a CPU.
+    ///
+    /// `None` if the kernel does not provide pressure stall information (PSI).
     pub(crate) cpu_pressure_percent: Option<f64>,
-    /// Whether a kill fault fell back to a graceful shutdown because a node could not be crashed.
+    /// Whether any chat node that the experiment should have crashed was shut down gracefully instead.
+    #[serde(rename = "wereKillsStops")]
     pub(crate) were_kills_stops: bool,
 }
 
@@ -47,31 +51,38 @@ impl RunConditions {
 /// Measures the host's CPU contention during a run.
 pub(crate) struct HostMonitor {
     conditions: RunConditions,
-    since: Instant,
-    waited_before: Option<Duration>,
+    started_at: Instant,
+    initial_stall_time: Option<Duration>,
 }
 
 impl HostMonitor {
-    /// Samples the host's background CPU usage for one second, then starts monitoring CPU pressure. Call this
-    /// before the load starts.
-    pub(crate) async fn start(mut programs: Vec<String>) -> Self {
+    /// Starts monitoring the host's CPU pressure. Call this before the load starts.
+    ///
+    /// First samples the host's background CPU usage, which takes one second.
+    pub(crate) async fn start(mut software_versions: Vec<String>) -> Self {
         let read = || cpu_ticks(&fs::read_to_string("/proc/stat").ok()?);
         let before = read();
         sleep(BASELINE_DURATION).await;
-        let other_work_percent = before.zip(read()).map(|((busy, all), (busy_after, all_after))| {
-            100.0 * busy_after.saturating_sub(busy) as f64 / all_after.saturating_sub(all).max(1) as f64
+        let background_cpu_percent = before.zip(read()).map(|(before, after)| {
+            let busy = after.busy.saturating_sub(before.busy);
+            let total = after.total.saturating_sub(before.total).max(1);
+            100.0 * busy as f64 / total as f64
         });
-        programs.push(format_version("chatctl", env!("CARGO_PKG_VERSION"), cfg!(debug_assertions)));
-        let started = format!("{:.0}", jiff::Timestamp::now());
-        let conditions = RunConditions { started, programs, other_work_percent, ..RunConditions::default() };
-        Self { conditions, since: Instant::now(), waited_before: cpu_stall_time() }
+        software_versions.push(format_version("chatctl", env!("CARGO_PKG_VERSION"), cfg!(debug_assertions)));
+        let conditions = RunConditions {
+            started: format!("{:.0}", jiff::Timestamp::now()),
+            programs: software_versions,
+            other_work_percent: background_cpu_percent,
+            ..RunConditions::default()
+        };
+        Self { conditions, started_at: Instant::now(), initial_stall_time: cpu_stall_time() }
     }
 
-    pub(crate) fn finish(self, were_kills_stops: bool) -> RunConditions {
-        let cpu_pressure_percent = (self.waited_before.zip(cpu_stall_time())).map(|(before, after)| {
-            100.0 * after.saturating_sub(before).div_duration_f64(self.since.elapsed())
+    pub(crate) fn finish(self, had_graceful_kills: bool) -> RunConditions {
+        let cpu_pressure_percent = (self.initial_stall_time.zip(cpu_stall_time())).map(|(before, after)| {
+            100.0 * after.saturating_sub(before).div_duration_f64(self.started_at.elapsed())
         });
-        RunConditions { cpu_pressure_percent, were_kills_stops, ..self.conditions }
+        RunConditions { cpu_pressure_percent, were_kills_stops: had_graceful_kills, ..self.conditions }
     }
 }
 
@@ -82,7 +93,7 @@ pub(crate) async fn fetch_node_version(admin: Option<SocketAddr>) -> String {
         Some(admin) => admin_request(admin, Admin::metrics).await.ok(),
         None => None,
     };
-    text.as_deref().and_then(parse_build_info).unwrap_or_else(|| "chat-node of an unknown version".to_owned())
+    text.as_deref().and_then(parse_build_info).unwrap_or_else(|| "chat-node (unknown version)".to_owned())
 }
 
 fn parse_build_info(metrics_text: &str) -> Option<String> {
@@ -95,12 +106,20 @@ fn format_version(name: &str, version: &str, is_debug: bool) -> String {
     format!("{name} {version} ({})", if is_debug { "not optimised" } else { "optimised" })
 }
 
+/// The host's cumulative CPU time over all cores, in clock ticks.
+#[derive(Debug, PartialEq)]
+struct CpuTicks {
+    busy: u64,
+    total: u64,
+}
+
 /// Parses the contents of `/proc/stat` into the host's busy and total CPU ticks.
-fn cpu_ticks(stat: &str) -> Option<(u64, u64)> {
+fn cpu_ticks(stat: &str) -> Option<CpuTicks> {
     let numbers = stat.lines().next()?.split_whitespace().skip(1).take(8).map(|ticks| ticks.parse().ok());
     let ticks: Vec<u64> = numbers.collect::<Option<_>>()?;
-    let (all, idle) = (ticks.iter().sum::<u64>(), ticks.get(3)? + ticks.get(4)?);
-    Some((all - idle, all))
+    let total = ticks.iter().sum::<u64>();
+    let idle_and_iowait = ticks.get(3)? + ticks.get(4)?;
+    Some(CpuTicks { busy: total - idle_and_iowait, total })
 }
 
 /// Returns the cumulative CPU stall time from `/proc/pressure/cpu`, or `None` if the kernel does not provide
@@ -115,12 +134,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn idle_time_and_waiting_for_disks_are_no_work() {
-        assert_eq!(cpu_ticks("cpu  10 1 4 70 5 0 2 8 9 0\ncpu0 1 1 1 1"), Some((25, 100)));
+    fn idle_and_iowait_ticks_are_not_counted_as_busy() {
+        assert_eq!(
+            cpu_ticks("cpu  10 1 4 70 5 0 2 8 9 0\ncpu0 1 1 1 1"),
+            Some(CpuTicks { busy: 25, total: 100 })
+        );
     }
 
     #[test]
-    fn a_node_names_its_build() {
+    fn version_and_profile_are_parsed_from_the_build_metric() {
         let text = "# TYPE chat_build info\nchat_build_info{version=\"0.3.0\",profile=\"debug\"} 1\n";
         assert_eq!(parse_build_info(text).unwrap(), "chat-node 0.3.0 (not optimised)");
     }

@@ -18,36 +18,38 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Spawns a thread that limits the process to `millicores` of CPU until the process exits.
 pub(crate) fn limit(process: &Process, millicores: u32) -> Result<()> {
-    let pid = Pid::from_raw(process.id().cast_signed()).context("0 is no process")?;
+    let pid = Pid::from_raw(process.id().cast_signed()).context("invalid process ID 0")?;
     let clock = ClockId::pid_cpu_clock_id(NixPid::from_raw(pid.as_raw_nonzero().get()))?;
     // Unlike a PID, a pidfd cannot be reused for another process.
     let handle = pidfd_open(pid, PidfdFlags::empty())?;
     thread::Builder::new()
         .name("cpu limit".to_owned())
         .spawn(move || while throttle_one_period(&handle, clock, PERIOD * millicores / 1_000).is_some() {})
-        .context("cannot start a thread")?;
+        .context("cannot start the CPU limiter thread")?;
     Ok(())
 }
 
-/// Enforces the CPU quota `share` on the process for one period. Returns `None` once the process has exited.
-fn throttle_one_period(process: &OwnedFd, clock: ClockId, share: Duration) -> Option<()> {
+/// Limits the process to `quota` of CPU time for one 100 ms period. Returns `None` once the process has
+/// exited.
+fn throttle_one_period(process: &OwnedFd, clock: ClockId, quota: Duration) -> Option<()> {
     let used = || Some(Duration::from(clock.now().ok()?));
-    let (start, before) = (Instant::now(), used()?);
+    let start = Instant::now();
+    let before = used()?;
     loop {
-        let left = share.saturating_sub(used()?.saturating_sub(before));
-        let rest = PERIOD.saturating_sub(start.elapsed());
-        if rest.is_zero() {
+        let quota_left = quota.saturating_sub(used()?.saturating_sub(before));
+        let period_left = PERIOD.saturating_sub(start.elapsed());
+        if period_left.is_zero() {
             return Some(());
         }
-        if left.is_zero() {
+        if quota_left.is_zero() {
             pidfd_send_signal(process, Signal::STOP).ok()?;
             // Extend the pause to compensate for CPU time used beyond the quota.
-            let excess = used()?.saturating_sub(before).saturating_sub(share);
-            thread::sleep(rest + excess.mul_f64(PERIOD.as_secs_f64() / share.as_secs_f64()));
+            let excess = used()?.saturating_sub(before).saturating_sub(quota);
+            thread::sleep(period_left + excess.mul_f64(PERIOD.as_secs_f64() / quota.as_secs_f64()));
             return pidfd_send_signal(process, Signal::CONT).ok();
         }
         // Sleep for only half of the remaining quota, since a multi-threaded process can use it up sooner.
-        thread::sleep((left / 2).max(MIN_POLL_INTERVAL).min(rest));
+        thread::sleep((quota_left / 2).max(MIN_POLL_INTERVAL).min(period_left));
     }
 }
 
@@ -58,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_busy_process_gets_its_share() {
+    fn a_busy_process_is_limited_to_its_quota() {
         let busy = Process::start(Command::new("sh").args(["-c", "while :; do :; done"])).unwrap();
         let clock = ClockId::pid_cpu_clock_id(NixPid::from_raw(busy.id().cast_signed())).unwrap();
         limit(&busy, 200).unwrap();

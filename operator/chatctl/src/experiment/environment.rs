@@ -8,11 +8,12 @@ use elasticity::sample::Node;
 
 use super::{results::Results, scaling::Trial};
 
-/// An environment that starts rooms for an experiment and stores its results: the local host or a cluster.
+/// The place where an experiment runs: the local host or a Kubernetes cluster. It starts rooms and stores
+/// results.
 pub(crate) trait Environment {
     type Room: Room;
 
-    /// Starts the room for a trial and waits until it accepts clients.
+    /// Starts the room for one experiment run and waits until it accepts clients.
     async fn start_room(&self, trial: &Trial<'_>) -> Result<Self::Room>;
 
     /// Reports a progress message to the user.
@@ -30,7 +31,7 @@ pub(crate) trait Room {
     /// Enables the room's in-cluster autoscaler, if any, and reports to `progress` while waiting for it.
     async fn start_autoscaler(&mut self, progress: impl AsyncFn(&str)) -> Result<()>;
 
-    /// Refreshes the state of all chat nodes, which `nodes` then returns.
+    /// Refreshes the cached state of all chat nodes. Use [`Self::nodes`] to read it.
     async fn observe(&mut self) -> Result<()>;
 
     fn nodes(&self) -> Vec<Node>;
@@ -38,15 +39,17 @@ pub(crate) trait Room {
     /// Returns the desired number of chat nodes.
     fn replicas(&self) -> u32;
 
-    /// Makes and applies a scaling decision, unless an in-cluster autoscaler controls the room. `now` is the
-    /// time since the start of the run.
+    /// Makes and applies a scaling decision. `now` is the time since the start of the run.
+    ///
+    /// Does nothing if an in-cluster autoscaler controls the room.
     async fn scale(&mut self, now: Duration) -> Result<()>;
 
     /// Returns the names and versions of the software that runs the room.
     async fn software_versions(&self) -> Vec<String>;
 
-    /// Kills the given number of chat nodes, which are then replaced. Returns `false` if any node had to be
-    /// shut down gracefully instead.
+    /// Kills the given number of chat nodes, which are then replaced.
+    ///
+    /// Returns `false` if any node could not be crashed and was shut down gracefully instead.
     async fn kill(&mut self, nodes: u32) -> Result<bool>;
 
     /// Shuts down the room and waits until its nodes have terminated.

@@ -22,7 +22,7 @@ use super::{
     yaml::{self, deserialize_strict},
 };
 
-/// Maximum size of an input file, enough for about a million lines of recorded load.
+/// Maximum size of an input file. It is large enough for a load recording of about a million lines.
 const MAX_FILE_BYTES: u64 = 32 << 20;
 const MAX_REPEATS: u32 = 1_000;
 
@@ -30,11 +30,11 @@ const MAX_REPEATS: u32 = 1_000;
 #[derive(Clone, Debug)]
 pub(crate) struct Experiment {
     pub(crate) name: String,
-    /// The spec from the manifest, with parameter sweeps expanded into arms and the load file inlined.
+    /// The spec from the manifest, after expanding parameter sweeps and inlining the load file.
     pub(crate) spec: ChatExperimentSpec,
     pub(crate) metadata: Value,
     pub(crate) load: Load,
-    /// Faults to inject, each with its offset from the start of the run, in chronological order.
+    /// Faults to inject, in chronological order. Each is paired with its time since the start of the run.
     pub(crate) faults: Vec<(Duration, Fault)>,
     pub(crate) arms: Vec<Arm>,
     /// Directory that contains the manifest. Relative paths in the manifest are resolved against it.
@@ -57,7 +57,7 @@ pub(super) fn read_bytes(file: &Path) -> Result<Vec<u8>> {
 pub(crate) fn read(file: &Path) -> Result<Experiment> {
     let text = contract::text::decode(&read_bytes(file)?);
     let text =
-        text.with_context(|| format!("{} is not UTF-8 text: save it in that encoding", file.display()))?;
+        text.with_context(|| format!("{} is not UTF-8 text: save it with UTF-8 encoding", file.display()))?;
     let directory = file.parent().filter(|parent| *parent != "").unwrap_or(Path::new("."));
     parse(&text, directory).with_context(|| file.display().to_string())
 }
@@ -70,7 +70,7 @@ pub(crate) fn parse(text: &str, directory: &Path) -> Result<Experiment> {
     let (known_version, known_kind) = (ChatExperiment::api_version(&()), ChatExperiment::kind(&()));
     ensure!(
         version == known_version && kind == known_kind,
-        "this is not the manifest of a {known_kind}: it needs `apiVersion: {known_version}` and `kind: {known_kind}`"
+        "this is not a {known_kind} manifest: expected `apiVersion: {known_version}` and `kind: {known_kind}`"
     );
     let name = text_at("/metadata/name").to_owned();
     ensure!(!name.is_empty(), "metadata.name is missing");
@@ -86,30 +86,30 @@ pub(crate) fn parse(text: &str, directory: &Path) -> Result<Experiment> {
     Ok(Experiment { metadata: manifest["metadata"].take(), directory: directory.to_owned(), ..experiment })
 }
 
-pub(crate) fn parse_duration(text: &str, place: &str) -> Result<Duration> {
-    text.parse::<Span>().map(Span::as_duration).map_err(|error| anyhow!("{place}: {error}"))
+pub(crate) fn parse_duration(text: &str, field_path: &str) -> Result<Duration> {
+    text.parse::<Span>().map(Span::as_duration).map_err(|error| anyhow!("{field_path}: {error}"))
 }
 
-fn parse_faults(spec: &ChatExperimentSpec, duration_of_load: Duration) -> Result<Vec<(Duration, Fault)>> {
-    let fault = |(n, fault): (usize, &operator::api::Fault)| {
-        let place = format!("spec.faults[{n}]");
-        let at = parse_duration(&fault.at.0, &format!("{place}.at"))?;
-        ensure!(at < duration_of_load, "{place}.at: the load has ended by then");
-        let what = match (fault.reconnect_percent, fault.kill_nodes) {
+fn parse_faults(spec: &ChatExperimentSpec, load_duration: Duration) -> Result<Vec<(Duration, Fault)>> {
+    let mut faults = Vec::new();
+    for (index, fault) in spec.faults.iter().enumerate() {
+        let path = format!("spec.faults[{index}]");
+        let at = parse_duration(&fault.at.0, &format!("{path}.at"))?;
+        ensure!(at < load_duration, "{path}.at: the load has ended by then. Choose an earlier time");
+        let parsed = match (fault.reconnect_percent, fault.kill_nodes) {
             (Some(percent @ 1..=100), None) => Fault::ReconnectPercent(percent),
             (None, Some(nodes @ 1..)) => Fault::KillNodes(nodes),
-            _ => bail!("{place}: set exactly one of reconnectPercent (1 to 100) and killNodes (at least 1)"),
+            _ => bail!("{path}: set exactly one of reconnectPercent (1 to 100) and killNodes (at least 1)"),
         };
-        Ok((at, what))
-    };
-    let mut faults = spec.faults.iter().enumerate().map(fault).collect::<Result<Vec<_>>>()?;
+        faults.push((at, parsed));
+    }
     faults.sort_by_key(|(at, _)| *at);
     Ok(faults)
 }
 
 impl Experiment {
     pub(crate) fn from_spec(name: String, spec: ChatExperimentSpec) -> Result<Self> {
-        ensure!(!spec.arms.is_empty(), "spec.arms: an experiment needs at least one");
+        ensure!(!spec.arms.is_empty(), "spec.arms is empty: an experiment needs at least one arm");
         ensure!((1..=MAX_REPEATS).contains(&spec.repeats), "spec.repeats must be from 1 to {MAX_REPEATS}");
         if let Some(slo) = &spec.slo {
             let is_percent = slo.waiting_percent.is_none_or(|percent| (0.0..=100.0).contains(&percent));
@@ -118,7 +118,7 @@ impl Experiment {
         let load = Load::from_spec(&spec.load)?;
         let mut names = BTreeSet::new();
         if let Some(arm) = spec.arms.iter().find(|arm| !names.insert(&arm.name)) {
-            bail!("spec.arms: two have the same name, {:?}", arm.name);
+            bail!("spec.arms: two arms have the same name {:?}. Rename one of them", arm.name);
         }
         let arm =
             |(at, arm)| Arm::from_spec(&spec, arm).with_context(|| format!("spec.arms[{at}] {:?}", arm.name));
@@ -132,7 +132,9 @@ impl Experiment {
         self.arms.len() * self.spec.repeats as usize
     }
 
-    /// Returns the default node startup time from `spec.nodeStart`, if set. Arms may override it.
+    /// Returns the default chat node startup time, or `None` if `spec.nodeStart` is not set.
+    ///
+    /// Each arm of the experiment may override it.
     pub(crate) fn start_time(&self) -> Result<Option<StartTime>> {
         self.spec.node_start.as_ref().map(arm::parse_start_time).transpose()
     }
@@ -140,7 +142,10 @@ impl Experiment {
     pub(crate) fn set_node_start(&mut self, node_start: NodeStartupTime) -> Result<()> {
         self.spec.node_start = Some(node_start);
         if let Some(arm) = self.spec.arms.iter().find(|arm| arm.node_start.is_some()) {
-            bail!("the arm {:?} has a nodeStart of its own: change that in the file", arm.name);
+            bail!(
+                "the arm {:?} sets its own nodeStart, which cannot be overridden: change it in the manifest",
+                arm.name
+            );
         }
         self.arms =
             self.spec.arms.iter().map(|arm| Arm::from_spec(&self.spec, arm)).collect::<Result<_>>()?;
@@ -151,7 +156,7 @@ impl Experiment {
         self.spec.begin.unwrap_or(InitialState::Warm)
     }
 
-    /// Returns the random seed for a repeat. Repeats are numbered from 1.
+    /// Returns the random seed for the given repetition of the experiment. Repetitions are numbered from 1.
     pub(crate) fn seed(&self, repeat: u32) -> u64 {
         u64::from(self.spec.seed) + u64::from(repeat.saturating_sub(1))
     }

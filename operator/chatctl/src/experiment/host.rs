@@ -18,10 +18,10 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    pub(crate) fn new(program: Option<&Path>, out: &Path) -> Result<Self> {
-        let program = find_chat_node(program)?;
+    pub(crate) fn new(node_binary: Option<&Path>, out: &Path) -> Result<Self> {
+        let node_binary = find_chat_node(node_binary)?;
         output::prepare_for_runs(out)?;
-        Ok(Self { node_binary: program, out: out.to_owned() })
+        Ok(Self { node_binary, out: out.to_owned() })
     }
 }
 
@@ -41,18 +41,20 @@ impl Environment for Host {
     }
 }
 
-/// Locates the `chat-node` binary. Uses `given` if set, and otherwise searches next to the current executable
-/// and in the PATH.
-pub(crate) fn find_chat_node(given: Option<&Path>) -> Result<PathBuf> {
-    if let Some(given) = given {
-        if !given.is_file() {
-            bail!("--chat-node: there is no binary {}", given.display());
+/// Locates the `chat-node` binary.
+///
+/// Uses `explicit_path` if set. Otherwise, searches the directory of the current executable and then the
+/// PATH.
+pub(crate) fn find_chat_node(explicit_path: Option<&Path>) -> Result<PathBuf> {
+    if let Some(explicit_path) = explicit_path {
+        if !explicit_path.is_file() {
+            bail!("--chat-node: {} does not exist or is not a file", explicit_path.display());
         }
-        return Ok(given.canonicalize()?);
+        return Ok(explicit_path.canonicalize()?);
     }
-    let beside = Some(env::current_exe()?.with_file_name("chat-node")).filter(|program| program.is_file());
-    beside.or_else(|| find_program("chat-node")).context(
-        "there is no binary chat-node beside chatctl or in the PATH: build it with `cargo build --release --package \
-         chat-node`, or name it with --chat-node",
+    let sibling = Some(env::current_exe()?.with_file_name("chat-node")).filter(|path| path.is_file());
+    sibling.or_else(|| find_program("chat-node")).context(
+        "cannot find the chat-node binary next to chatctl or in the PATH: build it with `cargo build --release \
+         --package chat-node`, or pass its path with --chat-node",
     )
 }

@@ -28,55 +28,55 @@ pub(crate) struct Hpa {
 pub(crate) enum Target {
     /// Target CPU utilization in percent. Requires a real HorizontalPodAutoscaler in a cluster.
     CpuPercent(u32),
-    /// Target number of connections per chat node. An HPA with this target is emulated.
+    /// Target number of connections per chat node. chatctl emulates an HPA with this target, instead of
+    /// creating a real one.
     ConnectionsPerNode(u32),
 }
 
 impl Hpa {
-    pub(super) fn from_spec(written: &api::Hpa) -> Result<Self> {
-        let target = match (written.cpu_percent, written.connections_per_node) {
+    pub(super) fn from_spec(spec: &api::Hpa) -> Result<Self> {
+        let target = match (spec.cpu_percent, spec.connections_per_node) {
             (Some(percent), None) if percent > 0 => Target::CpuPercent(percent),
             (None, Some(connections)) if connections > 0 => Target::ConnectionsPerNode(connections),
             _ => bail!("hpa: set exactly one of cpuPercent and connectionsPerNode, to at least 1"),
         };
-        let metric = match (written.metric_type, target) {
+        let metric = match (spec.metric_type, target) {
             (Some(_), Target::CpuPercent(_)) => {
-                bail!("hpa.metricType is that of connectionsPerNode: remove it")
+                bail!("hpa.metricType only applies to connectionsPerNode: remove it when using cpuPercent")
             }
             (Some(HpaMetricType::Pods), _) => Metric::Pods,
             (Some(HpaMetricType::External) | None, _) => Metric::External,
         };
-        let window = parse_duration(&written.scale_down_stabilization.0, "hpa.scaleDownStabilization")?;
-        ensure!(window <= MAX_WINDOW, "hpa.scaleDownStabilization is at most 1h");
+        let window = parse_duration(&spec.scale_down_stabilization.0, "hpa.scaleDownStabilization")?;
+        ensure!(window <= MAX_WINDOW, "hpa.scaleDownStabilization must be at most 1h");
         let mut behavior = Behavior::default();
-        if written.without_behavior {
+        if spec.without_behavior {
             ensure!(
-                written.behavior.is_none() && window == behavior.down.stabilization,
-                "hpa.withoutBehavior leaves nothing to set: remove it, or behavior and scaleDownStabilization"
+                spec.behavior.is_none() && window == behavior.down.stabilization,
+                "hpa.withoutBehavior cannot be combined with behavior or scaleDownStabilization: remove either withoutBehavior or those fields"
             );
             return Ok(Self { target, metric, behavior: None, behavior_json: None });
         }
-        let is_in_behavior =
-            written.behavior.as_ref().and_then(|own| own.scale_down.as_ref()?.stabilization_window_seconds);
+        let behavior_window = spec
+            .behavior
+            .as_ref()
+            .and_then(|overrides| overrides.scale_down.as_ref()?.stabilization_window_seconds);
         ensure!(
-            is_in_behavior.is_none() || window == behavior.down.stabilization,
+            behavior_window.is_none() || window == behavior.down.stabilization,
             "hpa: scaleDownStabilization and behavior.scaleDown.stabilizationWindowSeconds are the same setting: remove one"
         );
         behavior.down.stabilization = window;
-        let mut for_kubernetes =
-            written.behavior.as_ref().map_or_else(|| json!({}), |behavior| json!(behavior));
-        let own = written.behavior.as_ref();
-        for (name, rules, own) in [
-            ("scaleUp", &mut behavior.up, own.and_then(|own| own.scale_up.as_ref())),
-            ("scaleDown", &mut behavior.down, own.and_then(|own| own.scale_down.as_ref())),
-        ] {
-            own.map(|own| apply_rules(own, rules))
-                .transpose()
-                .with_context(|| format!("hpa.behavior.{name}"))?;
+        let mut behavior_json = spec.behavior.as_ref().map_or_else(|| json!({}), |behavior| json!(behavior));
+        let overrides = spec.behavior.as_ref();
+        if let Some(scale_up) = overrides.and_then(|overrides| overrides.scale_up.as_ref()) {
+            apply_rules(scale_up, &mut behavior.up).context("hpa.behavior.scaleUp")?;
         }
-        for_kubernetes["scaleDown"]["stabilizationWindowSeconds"] =
+        if let Some(scale_down) = overrides.and_then(|overrides| overrides.scale_down.as_ref()) {
+            apply_rules(scale_down, &mut behavior.down).context("hpa.behavior.scaleDown")?;
+        }
+        behavior_json["scaleDown"]["stabilizationWindowSeconds"] =
             behavior.down.stabilization.as_secs().into();
-        Ok(Self { target, metric, behavior: Some(behavior), behavior_json: Some(for_kubernetes) })
+        Ok(Self { target, metric, behavior: Some(behavior), behavior_json: Some(behavior_json) })
     }
 
     /// Returns the settings for the HPA emulator, or `None` for a CPU target, which is not emulated.
@@ -95,7 +95,10 @@ impl Hpa {
 
     /// Returns the HorizontalPodAutoscaler spec as JSON, without `scaleTargetRef`.
     pub(crate) fn spec(&self, min: u32, max: u32) -> Value {
-        let average = |name: &str, connections: u32| json!({"metric": {"name": name}, "target": {"type": "AverageValue", "averageValue": connections.to_string()}});
+        let average = |name: &str, connections: u32| {
+            let target = json!({"type": "AverageValue", "averageValue": connections.to_string()});
+            json!({"metric": {"name": name}, "target": target})
+        };
         let metric = match (self.target, self.metric) {
             (Target::CpuPercent(percent), _) => json!({
                 "type": "Resource",
@@ -118,12 +121,12 @@ impl Hpa {
     }
 }
 
-/// Validates the scaling rules from the manifest and applies them over the defaults in `rules`.
-fn apply_rules(written: &api::HpaRules, rules: &mut Rules) -> Result<()> {
-    let api::HpaRules { stabilization_window_seconds, select_policy, policies, tolerance } = written;
+/// Validates the HPA scaling rules in `overrides` and applies them to `rules`.
+fn apply_rules(overrides: &api::HpaRules, rules: &mut Rules) -> Result<()> {
+    let api::HpaRules { stabilization_window_seconds, select_policy, policies, tolerance } = overrides;
     if let Some(seconds) = stabilization_window_seconds {
         rules.stabilization = Duration::from_secs((*seconds).into());
-        ensure!(rules.stabilization <= MAX_WINDOW, "stabilizationWindowSeconds is at most 3600");
+        ensure!(rules.stabilization <= MAX_WINDOW, "stabilizationWindowSeconds must be at most 3600");
     }
     rules.select = match select_policy {
         Some(HpaSelectPolicy::Max) | None => Select::Max,
@@ -131,27 +134,27 @@ fn apply_rules(written: &api::HpaRules, rules: &mut Rules) -> Result<()> {
         Some(HpaSelectPolicy::Disabled) => Select::Disabled,
     };
     if let Some(policies) = policies {
-        ensure!(!policies.is_empty(), "policies is empty: leave it out for Kubernetes' defaults");
+        ensure!(!policies.is_empty(), "policies is empty: omit it to use the Kubernetes defaults");
         rules.policies = policies.iter().map(parse_policy).collect::<Result<_>>()?;
     }
     if let Some(tolerance) = tolerance {
-        let part = match tolerance {
-            HpaTolerance::Number(part) => Some(*part),
+        let fraction = match tolerance {
+            HpaTolerance::Number(fraction) => Some(*fraction),
             HpaTolerance::Text(text) => {
                 text.parse().ok().or_else(|| Some(quantity::parse_milli(text)? as f64 / 1e3))
             }
         };
-        let part = part.filter(|part| *part >= 0.0 && part.is_finite());
-        rules.tolerance = part.context("tolerance must be a number from 0 on, such as 0.05 for 5%")?;
+        let fraction = fraction.filter(|fraction| *fraction >= 0.0 && fraction.is_finite());
+        rules.tolerance = fraction.context("tolerance must be a non-negative number, such as 0.05 for 5%")?;
     }
     Ok(())
 }
 
-fn parse_policy(written: &api::HpaPolicy) -> Result<StepPolicy> {
-    let api::HpaPolicy { type_, value, period_seconds } = *written;
+fn parse_policy(spec: &api::HpaPolicy) -> Result<StepPolicy> {
+    let api::HpaPolicy { type_, value, period_seconds } = *spec;
     ensure!(
         value > 0 && (1..=MAX_PERIOD_SECONDS).contains(&period_seconds),
-        "a policy has a value of at least 1, and periodSeconds from 1 to {MAX_PERIOD_SECONDS}"
+        "each policy must have a value of at least 1, and periodSeconds from 1 to {MAX_PERIOD_SECONDS}"
     );
     let amount = match type_ {
         HpaPolicyType::Pods => Amount::Pods(value),

@@ -12,8 +12,9 @@ use super::file::{self, parse_duration};
 
 mod recorded;
 
-/// Limit on the load's duration in days, because a simulation holds the client count of every second in
-/// memory.
+/// Upper limit on the duration of a load, in days.
+///
+/// It bounds the memory use of a simulation, which stores the client count of every second.
 const MAX_DAYS: u64 = 400;
 
 /// Maps elapsed experiment time to calendar time, for scheduled autoscaling.
@@ -36,119 +37,127 @@ pub(crate) struct Load {
     /// Number of messages sent to each channel per second.
     pub(crate) messages_per_second: u32,
     pub(crate) curve: Curve,
-    /// Mean session duration if clients arrive and leave at random. `None` if the client count follows the
-    /// curve exactly.
+    /// Mean duration of a client session, if clients connect and disconnect at random.
+    ///
+    /// `None` if the client count follows the configured load curve exactly.
     pub(crate) mean_session_duration: Option<Duration>,
-    /// Notes for the user about assumptions made while parsing a recorded load.
+    /// Messages that tell the user which assumptions were made while parsing the load's CSV data.
     pub(crate) notes: Vec<String>,
 }
 
-/// Replaces the load's `file` reference with inline CSV of the selected data, making the experiment
-/// self-contained. Returns notes on the assumptions made while parsing.
-pub(super) fn inline_file(written: &mut api::Load, directory: &Path) -> Result<Vec<String>> {
-    let Some(name) = written.file.take() else { return Ok(Vec::new()) };
+/// Reads the CSV file that `spec.file` refers to, and stores the selected data in `spec.csv`.
+///
+/// This makes the experiment self-contained. Returns notes for the user about the assumptions made while
+/// parsing.
+pub(super) fn inline_file(spec: &mut api::Load, directory: &Path) -> Result<Vec<String>> {
+    let Some(name) = spec.file.take() else { return Ok(Vec::new()) };
     ensure!(
-        written.stages.is_empty() && written.csv.is_none() && written.start == 0,
+        spec.stages.is_empty() && spec.csv.is_none() && spec.start == 0,
         "spec.load: set exactly one of stages, csv and file"
     );
     let path = directory.join(&name);
-    let read = || parse_recording(&recorded::decode(&file::read_bytes(&path)?)?, written);
-    let Recording { first, start, stages, mut notes } =
-        read().with_context(|| format!("spec.load.file {name}"))?;
-    let (mut csv, mut at) = (format!("time,clients\n{first},{start}\n"), first);
-    for (duration, clients) in stages {
-        at = at.checked_add(duration)?;
-        writeln!(csv, "{at},{clients}")?;
+    let read = || parse_recording(&recorded::decode(&file::read_bytes(&path)?)?, spec);
+    let recording = read().with_context(|| format!("spec.load.file {name}"))?;
+    let start_time = recording.first;
+    let mut csv = format!("time,clients\n{start_time},{}\n", recording.start);
+    let mut time = start_time;
+    for (duration, clients) in recording.stages {
+        time = time.checked_add(duration)?;
+        writeln!(csv, "{time},{clients}")?;
     }
-    let scale = written.scale.take().map(|scale| format!(", times {scale}")).unwrap_or_default();
-    let dates = if first == MONDAY { String::new() } else { format!(" from {first} to {at}") };
-    notes.insert(0, format!("The load is that of {name}{dates}{scale}."));
-    (written.csv, written.column, written.from, written.to) = (Some(csv), None, None, None);
+    let scale = spec.scale.take().map(|scale| format!(", multiplied by {scale}")).unwrap_or_default();
+    let dates = if start_time == MONDAY { String::new() } else { format!(" from {start_time} to {time}") };
+    let mut notes = recording.notes;
+    notes.insert(0, format!("The load is the recording {name}{dates}{scale}."));
+    spec.csv = Some(csv);
+    spec.column = None;
+    spec.from = None;
+    spec.to = None;
     Ok(notes)
 }
 
-fn scale(written: &api::Load) -> Result<f64> {
-    let scale = written.scale.unwrap_or(1.0);
+fn scale(spec: &api::Load) -> Result<f64> {
+    let scale = spec.scale.unwrap_or(1.0);
     ensure!(scale > 0.0 && scale.is_finite(), "spec.load.scale must be a number above 0");
     Ok(scale)
 }
 
-fn parse_recording(csv: &str, written: &api::Load) -> Result<Recording> {
-    let column = written.column.as_ref().map(|column| match column {
+fn parse_recording(csv: &str, spec: &api::Load) -> Result<Recording> {
+    let column = spec.column.as_ref().map(|column| match column {
         IntOrString::Int(number) => number.to_string(),
         IntOrString::String(heading) => heading.clone(),
     });
-    let (from, to) = (written.from.as_deref(), written.to.as_deref());
-    recorded(csv, &Selection { column: column.as_deref(), scale: scale(written)?, from, to })
+    let (from, to) = (spec.from.as_deref(), spec.to.as_deref());
+    recorded(csv, &Selection { column: column.as_deref(), scale: scale(spec)?, from, to })
 }
 
-fn parse_stages(written: &api::Load) -> Result<Recording> {
+fn parse_stages(spec: &api::Load) -> Result<Recording> {
     ensure!(
-        written.column.is_none() && written.from.is_none() && written.to.is_none(),
-        "spec.load: column, from and to select a part of a recording, so they need file or csv"
+        spec.column.is_none() && spec.from.is_none() && spec.to.is_none(),
+        "spec.load: column, from and to only apply to a recorded load, so they need file or csv"
     );
-    let scale = scale(written)?;
+    let scale = scale(spec)?;
     let scaled = |clients: u32| (f64::from(clients) * scale).round() as u32;
-    let stage = |(at, stage): (usize, &api::Stage)| {
+    let stage = |(index, stage): (usize, &api::Stage)| {
         Ok((
-            parse_duration(&stage.duration.0, &format!("spec.load.stages[{at}].duration"))?,
+            parse_duration(&stage.duration.0, &format!("spec.load.stages[{index}].duration"))?,
             scaled(stage.target),
         ))
     };
-    let stages = written.stages.iter().enumerate().map(stage).collect::<Result<_>>()?;
-    Ok(Recording { first: MONDAY, start: scaled(written.start), stages, notes: Vec::new() })
+    let stages = spec.stages.iter().enumerate().map(stage).collect::<Result<_>>()?;
+    Ok(Recording { first: MONDAY, start: scaled(spec.start), stages, notes: Vec::new() })
 }
 
 impl Load {
-    pub(crate) fn from_spec(written: &api::Load) -> Result<Self> {
-        let api::Load { channel_size, messages_per_second, speed, .. } = *written;
+    pub(crate) fn from_spec(spec: &api::Load) -> Result<Self> {
+        let api::Load { channel_size, messages_per_second, speed, .. } = *spec;
         ensure!((2..=100).contains(&channel_size), "spec.load.channelSize must be between 2 and 100");
         ensure!(
             (1..=3).contains(&messages_per_second),
             "spec.load.messagesPerSecond must be between 1 and 3"
         );
         ensure!(speed > 0, "spec.load.speed must be at least 1");
-        let Recording { first, start, mut stages, notes } = match &written.csv {
-            None => parse_stages(written)?,
+        let Recording { first: start_time, start: initial_clients, mut stages, notes } = match &spec.csv {
+            None => parse_stages(spec)?,
             Some(csv) => {
                 ensure!(
-                    written.stages.is_empty() && written.start == 0,
+                    spec.stages.is_empty() && spec.start == 0,
                     "spec.load: set exactly one of stages, csv and file"
                 );
-                parse_recording(csv, written).context("spec.load.csv")?
+                parse_recording(csv, spec).context("spec.load.csv")?
             }
         };
         for (duration, _) in &mut stages {
             *duration /= speed;
         }
-        let curve = Curve { start, stages };
-        ensure!(curve.duration() > Duration::ZERO, "spec.load: the load lasts no time");
-        ensure!(curve.peak_clients() > 0, "spec.load: there is never a client");
+        let curve = Curve { start: initial_clients, stages };
+        ensure!(curve.duration() > Duration::ZERO, "spec.load: the total duration must be greater than 0");
+        ensure!(curve.peak_clients() > 0, "spec.load: the number of clients is always 0");
         let days = curve.duration().as_secs() / 86_400;
         ensure!(
             days < MAX_DAYS,
-            "spec.load: the load lasts {days} days, and the limit is {MAX_DAYS}: select a part with from and to"
+            "spec.load: the load lasts {days} days, and the limit is {MAX_DAYS}: select a shorter time range with from and to"
         );
-        let stay =
-            written.visits.as_ref().map(|visits| parse_duration(&visits.stay.0, "spec.load.visits.stay"));
-        let stay = stay.transpose()?.map(|stay| stay / speed);
+        let session_duration =
+            spec.visits.as_ref().map(|visits| parse_duration(&visits.stay.0, "spec.load.visits.stay"));
+        let mean_session_duration = session_duration.transpose()?.map(|duration| duration / speed);
         ensure!(
-            stay.is_none_or(|stay| stay >= Duration::from_secs(1)),
-            "spec.load.visits.stay: a visit lasts at least 1s, also when it is divided by speed"
+            mean_session_duration.is_none_or(|duration| duration >= Duration::from_secs(1)),
+            "spec.load.visits.stay must be at least 1s after dividing it by spec.load.speed"
         );
         Ok(Self {
-            clock: Clock { start: first, speed },
+            clock: Clock { start: start_time, speed },
             channel_size,
             messages_per_second,
             curve,
-            mean_session_duration: stay,
+            mean_session_duration,
             notes,
         })
     }
 
     pub(crate) fn demand(&self, seed: u64) -> Demand {
         match self.mean_session_duration {
-            Some(stay) => Demand::random_sessions(&self.curve, stay, seed),
+            Some(duration) => Demand::random_sessions(&self.curve, duration, seed),
             None => Demand::exact(&self.curve),
         }
     }
@@ -160,15 +169,15 @@ mod tests {
 
     use super::*;
 
-    fn clients(written: &api::Load) -> Result<Vec<u32>> {
-        let demand = Load::from_spec(written)?.demand(1);
+    fn clients(spec: &api::Load) -> Result<Vec<u32>> {
+        let demand = Load::from_spec(spec)?.demand(1);
         Ok([demand.initial_clients]
             .into_iter()
-            .chain(demand.seconds.iter().map(|crowd| crowd.clients))
+            .chain(demand.seconds.iter().map(|second| second.clients))
             .collect())
     }
 
-    fn written(json: Value) -> api::Load {
+    fn load_spec(json: Value) -> api::Load {
         serde_json::from_value(json).unwrap()
     }
 
@@ -178,33 +187,33 @@ mod tests {
             json!({"start": 10, "stages": [{"duration": "2m", "target": 20}], "speed": 60, "scale": 2});
         let recording = json!({"csv": "0m,10\n2m,20", "speed": 60, "scale": 2});
         for load in [stages, recording] {
-            assert_eq!(clients(&written(load)).unwrap(), [20, 30, 40]);
+            assert_eq!(clients(&load_spec(load)).unwrap(), [20, 30, 40]);
         }
     }
 
     #[test]
-    fn a_part_of_a_file_becomes_a_part_of_the_experiment() {
+    fn the_selected_range_of_a_file_is_inlined() {
         let directory = tempfile::tempdir().unwrap();
         let table = b"Zeit;G\xE4ste;CPU\r\n31.01.2026 18:00:00;10;1\r\n31.01.2026 18:00:02;;1\r\n31.01.2026 18:00:04;50;1\r\n";
         std::fs::write(directory.path().join("day.csv"), table).unwrap();
         let mut load =
-            written(json!({"file": "day.csv", "column": "Gäste", "scale": 10, "from": "1s", "to": "3s"}));
+            load_spec(json!({"file": "day.csv", "column": "Gäste", "scale": 10, "from": "1s", "to": "3s"}));
         let notes = inline_file(&mut load, directory.path()).unwrap();
         assert!(notes[0].contains("day.csv from 2026-01-31T18:00:01Z"), "{notes:?}");
         assert_eq!((clients(&load).unwrap(), load.file), (vec![200, 300, 400], None));
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_loads_are_rejected_with_the_cause() {
         let stages = json!([{"duration": "1s", "target": 1}]);
         for (load, cause) in [
-            (json!({"csv": "0,0\n9,0"}), "never a client"),
+            (json!({"csv": "0,0\n9,0"}), "always 0"),
             (json!({"stages": stages, "from": "1h"}), "need file or csv"),
             (json!({"stages": stages, "scale": 0}), "above 0"),
             (json!({"stages": stages, "visits": {"stay": "0s"}}), "at least 1s"),
             (json!({"stages": [{"duration": "500d", "target": 1}]}), "500 days"),
         ] {
-            let error = format!("{:#}", clients(&written(load)).unwrap_err());
+            let error = format!("{:#}", clients(&load_spec(load)).unwrap_err());
             assert!(error.contains(cause), "{error}");
         }
     }

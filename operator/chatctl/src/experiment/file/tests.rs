@@ -16,7 +16,7 @@ pub(crate) fn manifest(capacity: u32, load: &str, arms: &str) -> String {
     )
 }
 
-fn valid() -> String {
+fn valid_manifest() -> String {
     manifest(
         10,
         "{start: 10, stages: [{duration: 10s, target: 30}, {duration: 5s, target: 30}, {duration: 0s, target: 0}]}",
@@ -35,18 +35,18 @@ fn arms_add_to_the_common_room_and_may_replace_its_mode() {
 #[test]
 fn large_experiments_do_not_fit_a_host() {
     for (from, to) in [("replicas: 1", "replicas: 99"), ("target: 30}, {", "target: 30000}, {")] {
-        let large = parse(&valid().replacen(from, to, 1)).unwrap();
+        let large = parse(&valid_manifest().replacen(from, to, 1)).unwrap();
         let error = limits::ensure_fits_host(&large).unwrap_err().to_string();
         assert!(error.contains("too many"), "{error}");
     }
-    limits::ensure_fits_host(&parse(&valid()).unwrap()).unwrap();
+    limits::ensure_fits_host(&parse(&valid_manifest()).unwrap()).unwrap();
 }
 
 #[test]
 fn cluster_only_fields_are_rejected_on_a_host() {
     let with_resources = "replicas: 1, node: {resources: {requests: {cpu: 1}}}";
     for fine in ["replicas: 1", "replicas: 3, mode: {stateful: {}}", with_resources] {
-        let experiment = parse(&valid().replacen("replicas: 1", fine, 1)).unwrap();
+        let experiment = parse(&valid_manifest().replacen("replicas: 1", fine, 1)).unwrap();
         limits::ensure_no_cluster_needed(&experiment).unwrap();
     }
     for (to, field) in [
@@ -55,7 +55,7 @@ fn cluster_only_fields_are_rejected_on_a_host() {
         ("replicas: 1, chat: {motd: x}", "room.chat.motd"),
         ("}, hpa: {maxReplicas: 2, cpuPercent: 50", "hpa.cpuPercent"),
     ] {
-        let experiment = parse(&valid().replacen("replicas: 1", to, 1)).unwrap();
+        let experiment = parse(&valid_manifest().replacen("replicas: 1", to, 1)).unwrap();
         let error = limits::ensure_no_cluster_needed(&experiment).unwrap_err().to_string();
         assert!(error.contains(field) && error.contains("kubectl apply"), "{error}");
     }
@@ -118,8 +118,8 @@ fn errors_locate_the_mistake_in_the_file() {
         ),
         ("kind: ChatExperiment", "kind: ChatRoom", "kind: ChatExperiment`"),
     ] {
-        let text = valid().replacen(from, to, 1);
-        assert_ne!(text, valid());
+        let text = valid_manifest().replacen(from, to, 1);
+        assert_ne!(text, valid_manifest());
         let error = format!("{:#}", parse(&text).unwrap_err());
         assert!(error.contains(expected), "{to}: {error}");
     }

@@ -17,7 +17,8 @@ const MAX_LISTED_COLUMNS: usize = 12;
 
 pub(super) struct Columns {
     pub(super) time: usize,
-    /// Index of the column with the time of day or the hour, if the `time` column contains only dates.
+    /// Index of a separate column with the time of day or the hour. `None` if the `time` column contains the
+    /// full time.
     pub(super) time_of_day: Option<usize>,
     pub(super) clients: usize,
 }
@@ -36,8 +37,8 @@ enum Kind {
 impl Kind {
     fn classify(cell: &str) -> Self {
         match dates::parse(cell) {
-            Some(written) if written.date.is_none() => Self::TimeOfDay,
-            Some(written) if written.clock == 0.0 => Self::Day,
+            Some(parsed) if parsed.date.is_none() => Self::TimeOfDay,
+            Some(parsed) if parsed.clock == 0.0 => Self::Day,
             Some(_) => Self::DateTime,
             None if numbers::is_number(cell) => Self::Number,
             None if times::is_time(cell) => Self::Duration,
@@ -51,9 +52,9 @@ struct Column<'a> {
     index: usize,
     heading: &'a str,
     kind: Kind,
-    varies: bool,
-    /// Whether two consecutive cells among the first 16 rows are equal.
-    repeats: bool,
+    has_distinct_values: bool,
+    /// Whether two consecutive cells in the first 16 rows are equal.
+    has_repeats: bool,
     /// The numeric values in the first 16 rows.
     numbers: Vec<f64>,
 }
@@ -63,20 +64,20 @@ impl<'a> Column<'a> {
         let cells: Vec<_> = sample(&table.rows).map(|row| row.cell(at)).collect();
         let kinds: Vec<_> = cells.iter().map(|cell| Kind::classify(cell)).collect();
         let count = |wanted: &[Kind]| kinds.iter().filter(|kind| wanted.contains(kind)).count();
-        let is_usual = |wanted: &[Kind]| count(wanted) * 2 >= kinds.len();
-        let kind = if is_usual(&[Kind::Day, Kind::DateTime]) {
+        let is_at_least_half = |wanted: &[Kind]| count(wanted) * 2 >= kinds.len();
+        let kind = if is_at_least_half(&[Kind::Day, Kind::DateTime]) {
             if kinds.contains(&Kind::DateTime) { Kind::DateTime } else { Kind::Day }
         } else {
             let others = [Kind::TimeOfDay, Kind::Duration, Kind::Number];
-            others.into_iter().find(|kind| is_usual(&[*kind])).unwrap_or(Kind::Text)
+            others.into_iter().find(|kind| is_at_least_half(&[*kind])).unwrap_or(Kind::Text)
         };
         let first = &cells[..cells.len().min(16)];
         Self {
             index: at,
             heading: table.heading(at),
             kind,
-            varies: cells.windows(2).any(|pair| pair[0] != pair[1]),
-            repeats: first.windows(2).any(|pair| pair[0] == pair[1]),
+            has_distinct_values: cells.windows(2).any(|pair| pair[0] != pair[1]),
+            has_repeats: first.windows(2).any(|pair| pair[0] == pair[1]),
             numbers: first.iter().filter_map(|cell| numbers::parse_with_any_mark(cell)).collect(),
         }
     }
@@ -86,13 +87,14 @@ impl<'a> Column<'a> {
     }
 
     fn is_sorted(&self) -> bool {
-        self.kind == Kind::Number && self.varies && self.numbers.is_sorted()
+        self.kind == Kind::Number && self.has_distinct_values && self.numbers.is_sorted()
     }
 
     fn is_epoch(&self) -> bool {
         self.kind == Kind::Number && self.numbers.iter().all(|number| *number >= MIN_UNIX_SECONDS)
     }
 
+    /// Returns whether the values increase by one in each row and start at 1 or below, like row numbers.
     fn counts_rows(&self) -> bool {
         self.numbers.first().is_some_and(|first| *first <= 1.0)
             && self.numbers.windows(2).all(|pair| pair[1] - pair[0] == 1.0)
@@ -110,10 +112,12 @@ impl Columns {
         let wanted = wanted.map(|wanted| find_column(table, wanted, width)).transpose()?;
         // Limit the columns, so that a single very long line cannot make detection slow.
         let columns: Vec<_> = (0..width.min(1000)).map(|at| Column::from_sample(table, at)).collect();
-        let (time, time_of_day) = find_date_and_time(&columns)
-            .unwrap_or_else(|| (find_later_time_column(&columns, wanted).unwrap_or(0), None));
+        let (time, time_of_day) = match find_date_and_time(&columns) {
+            Some(DateAndTimeColumns { date, time_of_day }) => (date, Some(time_of_day)),
+            None => (find_later_time_column(&columns, wanted).unwrap_or(0), None),
+        };
         if time > 0 && !headings::is_time(table.heading(time)) {
-            notes.push(format!("Column {} was read as the time.", format_columns(table, [time])));
+            notes.push(format!("Column {} was read as the time column.", format_columns(table, [time])));
         }
         let is_time = |column: usize| column == time || Some(column) == time_of_day;
         let clients = match wanted {
@@ -122,7 +126,7 @@ impl Columns {
         };
         ensure!(
             !is_time(clients),
-            "`load.column` names the column of the times, counted from 1. The columns are {}",
+            "`load.column` selects the time column instead of the client counts. Column numbers start at 1. The columns are {}",
             format_columns(table, 0..width)
         );
         if wanted.is_some() || headings::is_clients(table.heading(clients)) {
@@ -136,46 +140,49 @@ impl Columns {
 fn ensure_numbers_not_split(table: &Table<'_>, column: usize) -> Result<()> {
     // Without headings, the shortest row determines the expected number of cells.
     let shortest = || table.rows.iter().map(|row| row.cells.len()).min().unwrap_or(0);
-    let named = table.headings.iter().rposition(|name| !name.is_empty());
-    let expected = named.map_or_else(shortest, |last| last + 1).max(column + 1);
+    let last_heading = table.headings.iter().rposition(|name| !name.is_empty());
+    let expected = last_heading.map_or_else(shortest, |last| last + 1).max(column + 1);
     let ends_with_separator =
         |row: &Row<'_>| row.cells.len() == expected + 1 && row.cell(expected).is_empty();
-    let is_no_group =
-        |row: &Row<'_>| row.cell(column + 1).len() != 3 || row.cell(column + 1).parse::<u16>().is_err();
-    if table.rows.iter().all(ends_with_separator) && table.rows.iter().any(is_no_group) {
+    let is_followed_by_digit_group =
+        |row: &Row<'_>| row.cell(column + 1).len() == 3 && row.cell(column + 1).parse::<u16>().is_ok();
+    if table.rows.iter().all(ends_with_separator) && !table.rows.iter().all(is_followed_by_digit_group) {
         return Ok(());
     }
     let is_split = |row: &&Row<'_>| {
         row.cells.len() > expected && row.cell(column + 1).starts_with(|first: char| first.is_ascii_digit())
     };
     if let Some(row) = table.rows.iter().find(is_split) {
-        bail!("line {}: more cells than names. A number with a comma needs quotes", row.number);
+        bail!(
+            "line {}: the line has more cells than expected. A number with a comma needs quotes",
+            row.number
+        );
     }
     Ok(())
 }
 
-/// Returns the index of the column that `load.column` selects by heading or by 1-based number.
-fn find_column(table: &Table<'_>, wanted: &str, width: usize) -> Result<usize> {
+/// Returns the index of the column that `selector` refers to, by heading or by 1-based number.
+fn find_column(table: &Table<'_>, selector: &str, width: usize) -> Result<usize> {
     let matching = |matches: &dyn Fn(&str) -> bool| -> Vec<usize> {
         (0..table.headings.len()).filter(|at| matches(table.heading(*at))).collect()
     };
     // Headings such as `up{pod="a"}` have their quotes doubled in the file.
-    let loose = |text: &str| text.replace('"', "").trim().to_lowercase();
-    let loosely = loose(wanted);
-    let mut found = matching(&|heading| heading == wanted);
+    let normalize = |text: &str| text.replace('"', "").trim().to_lowercase();
+    let normalized = normalize(selector);
+    let mut found = matching(&|heading| heading == selector);
     if found.is_empty() {
-        found = matching(&|heading| loose(heading) == loosely);
+        found = matching(&|heading| normalize(heading) == normalized);
     }
-    match (&found[..], wanted.trim().parse::<usize>()) {
+    match (&found[..], selector.trim().parse::<usize>()) {
         ([column], _) => Ok(*column),
         ([], Ok(number)) if (1..=width).contains(&number) => Ok(number - 1),
         ([], _) => bail!(
             "`load.column`: there is no column `{}`. The columns are {}",
-            excerpt(wanted),
+            excerpt(selector),
             format_columns(table, 0..width)
         ),
         _ => bail!(
-            "`load.column`: several columns have this heading: give the number of one of {}",
+            "`load.column`: several columns have this heading. Select one by its number: {}",
             format_columns(table, found)
         ),
     }
@@ -194,113 +201,150 @@ fn format_columns(table: &Table<'_>, columns: impl IntoIterator<Item = usize>) -
     }
 }
 
-/// Detects a table that has the date and the time of day in separate columns, and returns the indexes of
-/// both.
-fn find_date_and_time(columns: &[Column<'_>]) -> Option<(usize, Option<usize>)> {
-    let day = columns.iter().filter(|column| column.kind == Kind::Day).min_by_key(|day| !day.varies)?;
-    let completes = |column: &&Column<'_>| match column.kind {
-        Kind::TimeOfDay => day.repeats || column.index.abs_diff(day.index) == 1,
+/// The indexes of a date column and of the time-of-day column that belongs to it.
+struct DateAndTimeColumns {
+    date: usize,
+    time_of_day: usize,
+}
+
+/// Finds separate columns for the date and the time of day. Returns `None` if the table has no such pair.
+fn find_date_and_time(columns: &[Column<'_>]) -> Option<DateAndTimeColumns> {
+    let date_columns = columns.iter().filter(|column| column.kind == Kind::Day);
+    let date = date_columns.min_by_key(|column| !column.has_distinct_values)?;
+    let is_time_of_day = |column: &&Column<'_>| match column.kind {
+        Kind::TimeOfDay => date.has_repeats || column.index.abs_diff(date.index) == 1,
         Kind::Number => {
-            day.repeats && column.has_time_heading() && headings::unit(column.heading) == Some(HOUR)
+            let is_hour_column = column.has_time_heading() && headings::unit(column.heading) == Some(HOUR);
+            date.has_repeats && is_hour_column
         }
         _ => false,
     };
-    let clock = columns.iter().filter(completes).min_by_key(|column| !column.varies)?;
-    (columns.first()?.kind != Kind::DateTime).then_some((day.index, Some(clock.index)))
+    let time_of_day =
+        columns.iter().filter(is_time_of_day).min_by_key(|column| !column.has_distinct_values)?;
+    let starts_with_full_time = columns.first()?.kind == Kind::DateTime;
+    (!starts_with_full_time)
+        .then_some(DateAndTimeColumns { date: date.index, time_of_day: time_of_day.index })
 }
 
-/// Returns the index of the time column if it is not the first column. That requires that the first column is
-/// not clearly a time and another column is.
-fn find_later_time_column(columns: &[Column<'_>], clients: Option<usize>) -> Option<usize> {
+/// Searches the columns after the first one for the time column, and returns its index.
+///
+/// Returns `None` if the first column should be used, because it clearly contains the time or because no
+/// other column does.
+fn find_later_time_column(columns: &[Column<'_>], clients_column: Option<usize>) -> Option<usize> {
     let first = columns.first()?;
-    let is_first_clear = match first.kind {
-        Kind::Day => !first.repeats,
-        Kind::Number => first.has_time_heading() && !first.repeats,
+    let first_is_clearly_time = match first.kind {
+        Kind::Day => !first.has_repeats,
+        Kind::Number => first.has_time_heading() && !first.has_repeats,
         Kind::Text => false,
-        Kind::DateTime | Kind::TimeOfDay | Kind::Duration => first.varies,
+        Kind::DateTime | Kind::TimeOfDay | Kind::Duration => first.has_distinct_values,
     };
-    if is_first_clear {
+    if first_is_clearly_time {
         return None;
     }
-    let best = |fits: &dyn Fn(&Column<'_>) -> bool| {
-        let fitting = columns[1..].iter().filter(|column| {
-            column.varies && (Some(column.index) != clients || column.kind != Kind::Number) && fits(column)
+    // Returns the first candidate that matches, preferring one with a heading such as `time`.
+    let find_best = |matches: &dyn Fn(&Column<'_>) -> bool| {
+        let candidates = columns[1..].iter().filter(|column| {
+            let has_client_counts = Some(column.index) == clients_column && column.kind == Kind::Number;
+            column.has_distinct_values && !has_client_counts && matches(column)
         });
-        fitting.min_by_key(|column| !column.has_time_heading()).map(|column| column.index)
+        candidates.min_by_key(|column| !column.has_time_heading()).map(|column| column.index)
     };
-    let dated =
-        best(&|column| column.kind == Kind::DateTime || column.has_time_heading() && column.is_epoch())
-            .or_else(|| best(&|column| column.kind == Kind::Day && !column.repeats));
+
+    // First choice: a column with absolute times.
+    let has_timestamps = |column: &Column<'_>| {
+        column.kind == Kind::DateTime || (column.has_time_heading() && column.is_epoch())
+    };
+    let has_unique_dates = |column: &Column<'_>| column.kind == Kind::Day && !column.has_repeats;
+    let absolute_time = find_best(&has_timestamps).or_else(|| find_best(&has_unique_dates));
     // An hour column next to a day column, or a day next to a month, holds only part of the time.
-    if dated.is_some() || first.has_time_heading() {
-        return dated;
+    if absolute_time.is_some() || first.has_time_heading() {
+        return absolute_time;
     }
 
-    let numeric = columns.iter().filter(|column| column.kind == Kind::Number).count();
-    let first_is_clients = headings::is_clients(first.heading) || clients == Some(0);
-    let is_doubtful = first_is_clients || !first.is_sorted() || first.is_index() || numeric == 1;
-    let named = |column: &Column<'_>| match column.kind {
+    // Second choice: a column with a heading such as `time`. If the first column is plausible too, a numeric
+    // column needs more evidence than its heading.
+    let numeric_columns = columns.iter().filter(|column| column.kind == Kind::Number).count();
+    let first_is_clients = headings::is_clients(first.heading) || clients_column == Some(0);
+    let first_is_implausible =
+        first_is_clients || !first.is_sorted() || first.is_index() || numeric_columns == 1;
+    let has_plausible_values = |column: &Column<'_>| match column.kind {
         Kind::Text => false,
-        Kind::Number if !is_doubtful => {
-            column.is_sorted() && (first.counts_rows() || !headings::is_only_unit(column.heading))
+        Kind::Number if !first_is_implausible => {
+            let may_be_measurement = headings::is_only_unit(column.heading);
+            column.is_sorted() && (first.counts_rows() || !may_be_measurement)
         }
         _ => true,
     };
-    let is_evident = |column: &Column<'_>| {
-        matches!(column.kind, Kind::TimeOfDay | Kind::Duration)
-            || column.is_epoch() && column.heading.is_empty()
+    if let Some(index) = find_best(&|column| column.has_time_heading() && has_plausible_values(column)) {
+        return Some(index);
+    }
+
+    // Third choice: a column whose values can only be times.
+    let has_time_values = |column: &Column<'_>| {
+        let has_unlabeled_timestamps = column.is_epoch() && column.heading.is_empty();
+        matches!(column.kind, Kind::TimeOfDay | Kind::Duration) || has_unlabeled_timestamps
     };
-    // In `0,100,5` and `1,200,7` without headings, it is ambiguous whether the first number is a row index.
-    let is_skipped =
-        first_is_clients || first.kind == Kind::Text && !first.varies || first.is_index() && numeric > 2;
-    let is_next = |column: &Column<'_>| {
-        let is_even = column.numbers.windows(3).all(|three| three[1] - three[0] == three[2] - three[1]);
-        let has_heading = !column.heading.is_empty() && !headings::is_clients(column.heading);
-        column.is_epoch() || column.is_sorted() && (!first.is_index() || is_even && has_heading)
+    if first_is_implausible && let Some(index) = find_best(&has_time_values) {
+        return Some(index);
+    }
+
+    // Last choice: the next column that is not text, if the first column has another purpose.
+    let first_is_constant_label = first.kind == Kind::Text && !first.has_distinct_values;
+    let first_is_row_index = first.is_index() && numeric_columns > 2;
+    let first_has_other_purpose = first_is_clients || first_is_constant_label || first_is_row_index;
+    let could_be_time = |column: &Column<'_>| {
+        let is_evenly_spaced =
+            column.numbers.windows(3).all(|three| three[1] - three[0] == three[2] - three[1]);
+        let has_other_heading = !column.heading.is_empty() && !headings::is_clients(column.heading);
+        // In `0,100,5` and `1,200,7` without headings, it is ambiguous whether the first number is a row index.
+        let is_unambiguous = !first.is_index() || (is_evenly_spaced && has_other_heading);
+        column.is_epoch() || (column.is_sorted() && is_unambiguous)
     };
-    best(&|column| column.has_time_heading() && named(column))
-        .or_else(|| best(&|column| is_doubtful && is_evident(column)))
-        .or_else(|| {
-            let next = columns[1..].iter().find(|column| column.kind != Kind::Text)?;
-            best(&|column| is_skipped && column.index == next.index && is_next(column))
-        })
+    let next = columns[1..].iter().find(|column| column.kind != Kind::Text)?;
+    find_best(&|column| first_has_other_purpose && column.index == next.index && could_be_time(column))
 }
 
-/// Returns the index of the column with the client counts: the column with a heading such as `clients`, or
-/// else the only numeric column apart from the time.
+/// Returns the index of the column that contains the client counts.
+///
+/// Prefers a column with a heading such as `clients`. Otherwise, the table must have only one numeric column
+/// besides the time.
 fn find_clients_column(
     table: &Table<'_>,
     columns: &[Column<'_>],
     is_time: impl Fn(usize) -> bool,
     notes: &mut Vec<String>,
 ) -> Result<usize> {
-    let is_named = |at: &usize| !is_time(*at) && headings::is_clients(table.heading(*at));
-    if let [column] = (0..table.headings.len()).filter(is_named).collect::<Vec<_>>()[..] {
+    let has_clients_heading = |at: &usize| !is_time(*at) && headings::is_clients(table.heading(*at));
+    if let [column] = (0..table.headings.len()).filter(has_clients_heading).collect::<Vec<_>>()[..] {
         return Ok(column);
     }
     let mut others: Vec<_> = columns.iter().filter(|column| !is_time(column.index)).collect();
-    let has_choice = others.len() > 1;
-    let is_no_load = |column: &mut &Column<'_>| {
-        let is_index = match column.heading {
-            "" => column.index == 0 && (column.counts_rows() || !table.headings.is_empty()),
+    let has_several_candidates = others.len() > 1;
+    let is_excluded = |column: &mut &Column<'_>| {
+        let is_first = column.index == 0;
+        let is_row_index = match column.heading {
+            "" => is_first && (column.counts_rows() || !table.headings.is_empty()),
             heading => {
-                headings::is_index(heading) && (column.counts_rows() || !column.varies || column.index == 0)
+                headings::is_index(heading)
+                    && (column.counts_rows() || !column.has_distinct_values || is_first)
             }
         };
-        has_choice && (is_index || column.has_time_heading() && headings::unit(column.heading).is_none())
+        let is_other_time_column = column.has_time_heading() && headings::unit(column.heading).is_none();
+        has_several_candidates && (is_row_index || is_other_time_column)
     };
-    let excluded: BTreeSet<_> = others.extract_if(.., is_no_load).map(|column| column.index).collect();
+    let excluded: BTreeSet<_> = others.extract_if(.., is_excluded).map(|column| column.index).collect();
     let mut found = BTreeSet::new();
-    for (at, cell) in table.rows.iter().flat_map(|row| row.cells.iter().enumerate()) {
-        if !is_time(at) && !found.contains(&at) && !excluded.contains(&at) && numbers::could_be_clients(cell)
-        {
-            found.insert(at);
+    for (index, cell) in table.rows.iter().flat_map(|row| row.cells.iter().enumerate()) {
+        let is_new_candidate = !is_time(index) && !found.contains(&index) && !excluded.contains(&index);
+        if is_new_candidate && numbers::could_be_clients(cell) {
+            found.insert(index);
         }
     }
     ensure!(
         found.len() <= 1,
-        "{} columns have numbers, and it is unclear which counts the clients: set `load.column` to one of {}; or \
-         export their sum, or call one of them `clients` in the first line. A number with a comma needs quotes",
+        "{} columns contain numbers, and it is unclear which one is the client count. Set `load.column` to one of {}. \
+         Alternatively, export their sum, or name one of them `clients` in the header line. A number with a comma \
+         needs quotes",
         found.len(),
         format_columns(table, found.iter().copied())
     );
@@ -309,7 +353,7 @@ fn find_clients_column(
         return Ok(unused.unwrap_or(1));
     };
     if others.iter().filter(|column| !column.heading.is_empty()).count() > 1 {
-        notes.push(format!("Column {} was read as the clients.", format_columns(table, [column])));
+        notes.push(format!("Column {} was read as the client count.", format_columns(table, [column])));
     }
     Ok(column)
 }

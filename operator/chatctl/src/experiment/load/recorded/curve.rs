@@ -11,7 +11,8 @@ use super::{
     times::{Times, format_duration},
 };
 
-/// An interval between rows counts as a gap if it is at least this multiple of the median interval.
+/// Minimum ratio of an interval between two rows to the median interval, for it to count as a gap in the
+/// data.
 const MIN_GAP_FACTOR: f64 = 10.0;
 
 #[derive(Clone, Copy)]
@@ -19,16 +20,16 @@ struct Point {
     line: usize,
     time: f64,
     clients: f64,
-    /// Whether the row just before this point has no client count.
-    ends_gap: bool,
+    /// Whether the client count is missing in the row before this point.
+    follows_missing_value: bool,
 }
 
 pub(super) struct Curve<'a> {
     times: &'a Times,
-    /// Time of the earliest row in seconds, whether or not the row has a client count. `last` is the same for
-    /// the latest row.
-    first: f64,
-    last: f64,
+    /// Time of the earliest row in seconds, even if that row has no client count.
+    start_time: f64,
+    /// Time of the latest row in seconds, even if that row has no client count.
+    end_time: f64,
     /// The rows that have a client count, in chronological order. There are at least two.
     points: Vec<Point>,
 }
@@ -40,44 +41,54 @@ impl<'a> Curve<'a> {
         if let Some(at) = seconds.windows(2).position(|pair| pair[1] < pair[0]) {
             let is_newest_first = seconds.len() > 2 && seconds.is_sorted_by(|newer, older| newer > older);
             // In a table sorted newest first, the misplaced row is where the time increases.
-            let rise =
-                seconds.windows(2).position(|pair| pair[1] >= pair[0]).filter(|rise| at == 0 && *rise > 1);
-            let (at, cause) = rise.map_or((at, "before"), |rise| (rise, "not before"));
+            let first_increase = seconds.windows(2).position(|pair| pair[1] >= pair[0]);
+            let (at, relation) = match first_increase {
+                Some(increase) if at == 0 && increase > 1 => (increase, "not before"),
+                _ => (at, "before"),
+            };
             ensure!(
                 is_newest_first,
-                "line {}: the time is {cause} that of the last line. Sort the lines; of several series, export their \
-                 sum; where summer time ends, export the times in UTC or with their offset",
+                "line {}: the time is {relation} the time in the previous line. Sort the lines by time. If the table \
+                 consists of several series, export their sum. If summer time (DST) ends here, export the times in UTC \
+                 or with their UTC offset",
                 table.rows[at + 1].number
             );
             rows.reverse();
         }
         let mut points = Vec::new();
-        let mut ends_gap = false;
+        let mut follows_missing_value = false;
         for at in rows.iter().copied() {
             let line = table.rows[at].number;
-            points.extend(clients[at].map(|clients| Point { line, time: seconds[at], clients, ends_gap }));
-            ends_gap = clients[at].is_none();
+            points.extend(clients[at].map(|clients| Point {
+                line,
+                time: seconds[at],
+                clients,
+                follows_missing_value,
+            }));
+            follows_missing_value = clients[at].is_none();
         }
         if let Some(gap) = clients.iter().position(Option::is_none).filter(|_| points.len() < 2) {
             return Err(table.rows[gap]
-                .error("at least two lines need a number; `load.column` selects another column"));
+                .error("at least two lines need a client count. To read another column, set `load.column`"));
         }
-        Ok(Self { times, first: seconds[rows[0]], last: seconds[rows[rows.len() - 1]], points })
+        Ok(Self { times, start_time: seconds[rows[0]], end_time: seconds[rows[rows.len() - 1]], points })
     }
 
     pub(super) fn select(&self, selection: &Selection<'_>, mut notes: Vec<String>) -> Result<Recording> {
-        let from = self.parse_bound("load.from", selection.from, self.first)?;
+        let from = self.parse_bound("load.from", selection.from, self.start_time)?;
         // `to: 18:00` after `from: 18:00` is on the next day.
-        let to = self.parse_bound("load.to", selection.to, from.unwrap_or(self.first) + 0.5)?;
+        let to = self.parse_bound("load.to", selection.to, from.unwrap_or(self.start_time) + 0.5)?;
         let (begin, end) = (self.points[0], self.points[self.points.len() - 1]);
-        if from.unwrap_or(self.first) < begin.time || to.unwrap_or(self.last) > end.time {
-            notes.push("Lines without a number at the beginning or the end were left out.".to_owned());
+        if from.unwrap_or(self.start_time) < begin.time || to.unwrap_or(self.end_time) > end.time {
+            notes.push(
+                "Lines without a client count at the start or end of the recording were skipped.".to_owned(),
+            );
         }
         let (from, to) = (from.map(|from| from.max(begin.time)), to.map(|to| to.min(end.time)));
         ensure!(
             from.or(to).is_none() || from.unwrap_or(begin.time) < to.unwrap_or(end.time),
-            "nothing lies between `load.from` and `load.to`, where a date means the beginning of its day: the recording has \
-             numbers {}",
+            "the range from `load.from` to `load.to` contains no data. A date without a time means the start of that \
+             day. The recording has client counts {}",
             self.format_range(begin.time, end.time)
         );
 
@@ -111,7 +122,7 @@ impl<'a> Curve<'a> {
             ))
         };
         Ok(Recording {
-            first: self.times.to_timestamp(points[0].time, self.first),
+            first: self.times.to_timestamp(points[0].time, self.start_time),
             start: scaled(&points[0])?,
             stages: points.windows(2).map(stage).collect::<Result<_>>()?,
             notes,
@@ -121,44 +132,45 @@ impl<'a> Curve<'a> {
     fn parse_bound(&self, field: &str, text: Option<&str>, earliest: f64) -> Result<Option<f64>> {
         let Some(text) = text else { return Ok(None) };
         let time =
-            self.times.parse_bound(text, self.first, earliest).with_context(|| format!("`{field}`"))?;
+            self.times.parse_bound(text, self.start_time, earliest).with_context(|| format!("`{field}`"))?;
         // Allow for floating-point rounding errors.
-        if !(self.first - 1e-3..=self.last + 1e-3).contains(&time) {
-            let range = self.format_range(self.first, self.last);
-            bail!("`{field}`: `{}` is outside the recording, which goes {range}", excerpt(text));
+        if !(self.start_time - 1e-3..=self.end_time + 1e-3).contains(&time) {
+            let range = self.format_range(self.start_time, self.end_time);
+            bail!("`{field}`: `{}` is outside the recording, which runs {range}", excerpt(text));
         }
         Ok(Some(time))
     }
 
     fn format_range(&self, begin: f64, end: f64) -> String {
-        let shown = |time| self.times.format_time(time, self.first);
+        let shown = |time| self.times.format_time(time, self.start_time);
         format!("from {} to {} ({})", shown(begin), shown(end), format_duration(end - begin))
     }
 
-    /// Returns a note for the user about gaps (missing values or rows) that were interpolated, or `None` if
-    /// there are no gaps.
+    /// Returns a message that tells the user about interpolated gaps in the data, or `None` if there are no
+    /// gaps.
     fn gap_note(&self, points: &[Point]) -> Option<String> {
         let step = |pair: &[Point]| pair[1].time - pair[0].time;
         let mut steps: Vec<_> = points.windows(2).map(step).filter(|step| *step > 0.0).collect();
         let middle = steps.len() / 2;
         // Hand-written loads have irregular intervals, so a long interval is not a gap there.
         let is_regular = self.times.has_dates() && steps.len() >= 10;
-        let usual = is_regular.then(|| *steps.select_nth_unstable_by(middle, f64::total_cmp).1);
+        let median = is_regular.then(|| *steps.select_nth_unstable_by(middle, f64::total_cmp).1);
         let is_gap = |pair: &&[Point]| {
-            pair[1].ends_gap || usual.is_some_and(|usual| step(pair) >= usual * MIN_GAP_FACTOR)
+            pair[1].follows_missing_value
+                || median.is_some_and(|median| step(pair) >= median * MIN_GAP_FACTOR)
         };
         let gaps = || points.windows(2).filter(is_gap);
         let longest = gaps().max_by(|one, other| step(one).total_cmp(&step(other)))?;
-        let place = format!("{} from line {}", format_duration(step(longest)), longest[0].line);
+        let location = format!("{} from line {}", format_duration(step(longest)), longest[0].line);
         Some(match gaps().count() {
-            1 => format!("1 gap was bridged by a straight line: {place}."),
-            count => format!("{count} gaps were bridged by straight lines; the longest is {place}."),
+            1 => format!("1 gap was filled by linear interpolation: {location}."),
+            count => format!("{count} gaps were filled by linear interpolation; the longest is {location}."),
         })
     }
 }
 
 /// Interpolates linearly between two points at `time`. The two points must have different times.
 fn interpolate(before: Point, after: Point, time: f64) -> Point {
-    let part = (time - before.time) / (after.time - before.time);
-    Point { time, clients: before.clients * (1.0 - part) + after.clients * part, ..after }
+    let fraction = (time - before.time) / (after.time - before.time);
+    Point { time, clients: before.clients * (1.0 - fraction) + after.clients * fraction, ..after }
 }

@@ -18,6 +18,7 @@ const MONTHS: [&str; 12] = [
     "nov november",
     "dec december dez dezember",
 ];
+/// Words in a date that the parser ignores, separated by spaces.
 const FILLERS: &str =
     "mon tue wed thu fri sat sun monday tuesday wednesday thursday friday saturday sunday at t st nd rd th";
 /// Time zone abbreviations and their UTC offsets in hours. Ambiguous abbreviations, such as CST and IST, are
@@ -48,7 +49,7 @@ pub(super) enum Date {
     /// A date whose field order is ambiguous, such as `01/02/2026` or `01-02-03`.
     Ambiguous {
         fields: [i16; 3],
-        mark: char,
+        separator: char,
     },
 }
 
@@ -62,8 +63,9 @@ pub(super) struct ParsedTime {
 }
 
 impl ParsedTime {
-    /// Returns the seconds since the Unix epoch, or since midnight if there is no date. Returns `None` if the
-    /// date is invalid in the given field order.
+    /// Converts this time to seconds since the Unix epoch, or since midnight if it has no date.
+    ///
+    /// Returns `None` if the date is invalid when its fields are read in the given order.
     pub(super) fn seconds(&self, order: Order) -> Option<f64> {
         let date = match self.date {
             None => return Some(self.clock - self.offset.unwrap_or(0.0)),
@@ -102,8 +104,12 @@ fn parse_iso8601(text: &str) -> Option<ParsedTime> {
     let text = if text.get(4..5) == Some("/") { text.replacen('/', "-", 2) } else { text.to_owned() };
     let exact = text.parse::<Timestamp>().ok().map(|exact| TimeZone::UTC.to_datetime(exact));
     let moment = exact.or_else(|| text.parse().ok())?;
-    let clock = moment.time().duration_since(civil::Time::midnight()).as_secs_f64();
-    Some(ParsedTime { date: Some(Date::Known(moment.date())), clock, offset: exact.map(|_| 0.0) })
+    let seconds_of_day = moment.time().duration_since(civil::Time::midnight()).as_secs_f64();
+    Some(ParsedTime {
+        date: Some(Date::Known(moment.date())),
+        clock: seconds_of_day,
+        offset: exact.map(|_| 0.0),
+    })
 }
 
 /// Parses a digits-only date such as `20260131`, optionally followed by hours, minutes and seconds.
@@ -114,8 +120,8 @@ pub(super) fn parse_compact(text: &str) -> Option<ParsedTime> {
     let field = |at: usize| text.get(at..at + 2).map_or(Some(0), |field| field.parse::<i8>().ok());
     let date = civil::Date::new(text.get(..4)?.parse().ok()?, field(4)?, field(6)?).ok()?;
     let time = civil::Time::new(field(8)?, field(10)?, field(12)?, 0).ok()?;
-    let clock = time.duration_since(civil::Time::midnight()).as_secs_f64();
-    Some(ParsedTime { date: Some(Date::Known(date)), clock, offset: None })
+    let seconds_of_day = time.duration_since(civil::Time::midnight()).as_secs_f64();
+    Some(ParsedTime { date: Some(Date::Known(date)), clock: seconds_of_day, offset: None })
 }
 
 fn parse_regional(text: &str) -> Option<ParsedTime> {
@@ -137,28 +143,36 @@ fn parse_regional(text: &str) -> Option<ParsedTime> {
     // JavaScript adds the name of the zone in brackets.
     let rest =
         rest.split_once(" (").filter(|(rest, _)| rest.contains(['+', '-'])).map_or(rest, |(rest, _)| rest);
-    let (mut offset, mut year) = (None, "");
+    let mut utc_offset = None;
+    let mut year = "";
     for word in rest.split_whitespace() {
         let is_pm = is_among(word, "pm p.m.");
         if is_pm || is_among(word, "am a.m.") {
             hours = (hours <= 12.0).then_some(hours % 12.0 + if is_pm { 12.0 } else { 0.0 })?;
-        } else if let Some(ahead) = parse_utc_offset(word) {
-            offset = Some(ahead);
-        } else if let Some((_, ahead)) = ZONES.iter().find(|(names, _)| is_among(word, names)) {
-            offset = offset.or(Some(ahead * HOUR));
+        } else if let Some(zone_offset) = parse_utc_offset(word) {
+            utc_offset = Some(zone_offset);
+        } else if let Some((_, zone_offset)) = ZONES.iter().find(|(names, _)| is_among(word, names)) {
+            utc_offset = utc_offset.or(Some(zone_offset * HOUR));
         } else if word.len() == 4 && split_digits(word).1.is_empty() && year.is_empty() {
             year = word;
-        } else if !(word == "Uhr" || offset.is_some() && word.bytes().all(|byte| byte.is_ascii_uppercase())) {
-            return None;
+        } else {
+            let is_zone_name = utc_offset.is_some() && word.bytes().all(|byte| byte.is_ascii_uppercase());
+            if word != "Uhr" && !is_zone_name {
+                return None;
+            }
         }
     }
-    let clock = hours * HOUR + f64::from(minutes) * 60.0 + seconds;
+    let seconds_of_day = hours * HOUR + f64::from(minutes) * 60.0 + seconds;
     // A sign before the digits makes them an offset, as in `2026-01-31T18+01:00`.
     if before.ends_with(['+', '-', '.']) {
         return None;
     }
     let date = if before.is_empty() && year.is_empty() { None } else { Some(parse_date(before, year)?) };
-    (date.is_none() || clock <= DAY).then_some(ParsedTime { date, clock, offset })
+    (date.is_none() || seconds_of_day <= DAY).then_some(ParsedTime {
+        date,
+        clock: seconds_of_day,
+        offset: utc_offset,
+    })
 }
 
 fn split_digits(text: &str) -> (&str, &str) {
@@ -186,12 +200,15 @@ fn parse_utc_offset(word: &str) -> Option<f64> {
     (hours <= 14 && minutes < 60).then_some(sign * (f64::from(hours) * HOUR + f64::from(minutes) * 60.0))
 }
 
-/// Parses the date part of a timestamp. `year` is the year if it followed the time of day, as in
-/// `Feb 1 06:00:00 2026`, and is empty otherwise.
-fn parse_date(text: &str, year: &str) -> Option<Date> {
-    let (mut numbers, mut month) = (Vec::new(), None);
+/// Parses the date part of a timestamp.
+///
+/// `trailing_year` is a year that follows the time of day, as in `Feb 1 06:00:00 2026`. It is empty for other
+/// formats.
+fn parse_date(text: &str, trailing_year: &str) -> Option<Date> {
+    let mut numbers = Vec::new();
+    let mut month = None;
     let pieces = text.split(|char: char| char.is_whitespace() || "-/.,@:_".contains(char));
-    for piece in pieces.chain([year]).filter(|piece| !piece.is_empty()) {
+    for piece in pieces.chain([trailing_year]).filter(|piece| !piece.is_empty()) {
         let (number, word) = split_digits(piece);
         if !number.is_empty() {
             numbers.push((number.parse::<i16>().ok()?, number.len()));
@@ -207,9 +224,10 @@ fn parse_date(text: &str, year: &str) -> Option<Date> {
         (Some(month), &[(year, 4), (day, 1..=2)] | &[(day, 1..=2), (year, 2 | 4)]) => date(year, month, day),
         (None, &[(year, 4), (month, 1..=2), (day, 1..=2)]) if year >= 1000 => date(year, month, day),
         (None, &[(first, 1..=2), (second, 1..=2), (third, 2 | 4)]) => {
-            let mark = text.chars().find(|char| "-/.".contains(*char))?;
-            let is_whole = text.matches(mark).count() >= 2;
-            return is_whole.then_some(Date::Ambiguous { fields: [first, second, third], mark });
+            let separator = text.chars().find(|char| "-/.".contains(*char))?;
+            let has_both_separators = text.matches(separator).count() >= 2;
+            return has_both_separators
+                .then_some(Date::Ambiguous { fields: [first, second, third], separator });
         }
         _ => None,
     };

@@ -3,8 +3,9 @@
 use anyhow::{Result, bail, ensure};
 
 const SAVE: &str = "save the sheet as CSV, with a time and a number of clients in each line";
-const UNPACK: &str = "unpack it, and name the file with the lines of the load";
-/// Binary formats that users may mistake for CSV, as `(magic bytes, description, remedy)`.
+const UNPACK: &str = "unpack it, and set `load.file` to the extracted CSV file";
+/// Binary formats that users may supply instead of CSV. Each entry has the magic bytes, a description, and
+/// advice for the error message.
 const BINARY_FORMATS: [(&[u8], &str, &str); 8] = [
     (b"PK\x03\x04", "a workbook (xlsx, ods) or a zip archive", "unpack it, or save the sheet as CSV"),
     (b"\xD0\xCF\x11\xE0", "a workbook (xls)", SAVE),
@@ -12,7 +13,7 @@ const BINARY_FORMATS: [(&[u8], &str, &str); 8] = [
     (b"\x28\xB5\x2F\xFD", "compressed with zstd", UNPACK),
     (b"\xFD7zXZ", "compressed with xz", UNPACK),
     (b"7z\xBC\xAF", "a 7z archive", UNPACK),
-    (b"PAR1", "in the format Parquet", "export it as CSV"),
+    (b"PAR1", "in Parquet format", "export it as CSV"),
     (b"%PDF", "a PDF", "export the data as CSV"),
 ];
 /// The characters for bytes 0x80 to 0x9F in Windows-1252. All other bytes equal their Unicode code points.
@@ -20,21 +21,21 @@ const WINDOWS_1252_CHARS: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž
 
 pub(super) fn text(bytes: &[u8]) -> Result<String> {
     if let Some((_, kind, remedy)) = BINARY_FORMATS.iter().find(|(magic, ..)| bytes.starts_with(magic)) {
-        bail!("the file is {kind}, not lines of text: {remedy}");
+        bail!("the file is {kind}, not CSV text: {remedy}");
     }
     // In UTF-16, one byte of each digit or separator is zero. Its position reveals the byte order.
-    let is_zero =
-        |half| bytes.iter().skip(half).step_by(2).filter(|byte| **byte == 0).count() > bytes.len() / 4;
+    let has_zero_bytes_at =
+        |parity| bytes.iter().skip(parity).step_by(2).filter(|byte| **byte == 0).count() > bytes.len() / 4;
     let text = match bytes {
         [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => contract::text::decode(bytes),
-        _ if is_zero(1) => contract::text::decode(&[&[0xFF, 0xFE], bytes].concat()),
-        _ if is_zero(0) => contract::text::decode(&[&[0xFE, 0xFF], bytes].concat()),
+        _ if has_zero_bytes_at(1) => contract::text::decode(&[&[0xFF, 0xFE], bytes].concat()),
+        _ if has_zero_bytes_at(0) => contract::text::decode(&[&[0xFE, 0xFF], bytes].concat()),
         _ => contract::text::decode(bytes)
             .or_else(|| Some(decode_windows_1252(bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes)))),
     };
-    let Some(text) = text else { bail!("the file is damaged UTF-16, or not lines of text: {SAVE}") };
+    let Some(text) = text else { bail!("the file is damaged UTF-16 or is not text: {SAVE}") };
     let is_binary = |byte: u8| byte < b' ' && !b"\t\n\x0C\r\x1A\x1B".contains(&byte);
-    ensure!(!text.bytes().any(is_binary), "the file is binary or UTF-32, not lines of text in UTF-8: {SAVE}");
+    ensure!(!text.bytes().any(is_binary), "the file is binary or UTF-32, not UTF-8 text: {SAVE}");
     Ok(text)
 }
 

@@ -1,16 +1,17 @@
 //! Infers the meaning and unit of a column from its heading.
 
-/// Headings that monitoring systems and load generators use for the client count, in lowercase and without
-/// punctuation.
+/// Column headings that commonly label a client count, in lowercase and without punctuation.
 const CLIENTS: [&str; 7] =
     ["clients", "connections", "chatconnections", "users", "usercount", "sessions", "vus"];
-/// Headings of columns that contain row numbers. InfluxDB numbers its series in the column `table`.
+/// Headings of columns that contain row numbers. `table` is included because InfluxDB uses it to number its
+/// series.
 const INDEXES: [&str; 11] = ["", "unnamed0", "index", "idx", "id", "row", "no", "nr", "x", "1", "table"];
 const DATES: &str = "date datetime datum fecha";
 const TIMES: &str =
     "time timestamp t ts elapsed offset epoch unix unixtime zeit uhrzeit zeitstempel heure temps hora";
-/// Additional words allowed in the heading of a time column. Any unknown word, as in `response time`, rules
-/// the column out.
+/// Filler words that may appear in the heading of a time column, separated by spaces.
+///
+/// A heading with any other unknown word, such as `response time`, does not denote a time column.
 const FILLERS: &str = "in of since from start stamp utc local total relative";
 pub(super) const HOUR: f64 = 3_600.0;
 pub(super) const DAY: f64 = 86_400.0;
@@ -72,21 +73,23 @@ pub(super) fn is_time(heading: &str) -> bool {
     words.iter().any(is_time) && words.iter().all(|word| is_time(word) || is_among(word, FILLERS))
 }
 
-/// Returns whether the heading is "month" or "year", which are units without a fixed length.
+/// Returns whether the heading means "month" or "year". These units have no fixed length.
 pub(super) fn is_month_or_year(heading: &str) -> bool {
     is_among(&normalize(heading), "month months year years monat jahr")
 }
 
-/// Returns the length in seconds of the time unit that the heading specifies. Returns `None` for headings
-/// such as `time of day`, `time per 5 min` or `Load over one day`, where the word is not the column's unit.
+/// Returns the length in seconds of the time unit in a column heading, such as 60 for `time (min)`.
+///
+/// Returns `None` if the heading specifies no unit. That includes headings that only mention one, such as
+/// `time of day`, `time per 5 min` or `Load over one day`.
 pub(super) fn unit(heading: &str) -> Option<f64> {
     let words = split_words(heading);
-    let ends =
+    let starts_qualifier =
         |word: &String| is_among(word, "of per since from") || word.bytes().all(|byte| byte.is_ascii_digit());
-    let is_clear = words.len() <= 2 || is_time(heading) || heading.ends_with([')', ']']);
-    let stands_out = |at: usize| is_clear || at == 0 || is_among(&words[at - 1], "in");
-    let before_end = words.iter().take_while(|word| !ends(word));
-    before_end.enumerate().find_map(|(at, word)| unit_in_seconds(word).filter(|_| stands_out(at)))
+    let allows_unit_anywhere = words.len() <= 2 || is_time(heading) || heading.ends_with([')', ']']);
+    let is_unit_position = |at: usize| allows_unit_anywhere || at == 0 || is_among(&words[at - 1], "in");
+    let before_qualifier = words.iter().take_while(|word| !starts_qualifier(word));
+    before_qualifier.enumerate().find_map(|(at, word)| unit_in_seconds(word).filter(|_| is_unit_position(at)))
 }
 
 /// Returns whether the heading consists only of a unit, such as `min` or `ms`. Such a column may hold

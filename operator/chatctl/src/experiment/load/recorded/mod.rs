@@ -21,21 +21,23 @@ mod table;
 mod tests;
 mod times;
 
-/// Start time assumed for a load without dates: Monday, 2024-01-01, at midnight UTC.
+/// Start time assumed for a recording that has no dates: Monday, 2024-01-01, at midnight UTC.
 pub(super) const MONDAY: Timestamp = Timestamp::constant(1_704_067_200, 0);
 
-/// Duration of each stage, and the number of clients at its end.
+/// The stages of a load. Each stage has a duration and the number of clients at the end of the stage.
 pub(super) type Stages = Vec<(Duration, u32)>;
 
-/// Selects the column and time range of a CSV table to use as the load, and how to scale it.
+/// Options for reading a load from CSV: the column, the time range and the scale factor.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Selection<'a> {
-    /// The column with the client counts, as a heading or a 1-based number. `None` detects it automatically.
+    /// Heading or 1-based number of the column that contains the client counts. If `None`, the column is
+    /// detected automatically.
     pub(super) column: Option<&'a str>,
     /// Factor applied to the client counts before they are rounded.
     pub(super) scale: f64,
-    /// Start of the time range: a date, a time, or a duration since the first row. `to` takes the same forms.
+    /// Start of the time range to read: a date, a time, or a duration since the first row.
     pub(super) from: Option<&'a str>,
+    /// End of the time range to read: a date, a time, or a duration since the first row.
     pub(super) to: Option<&'a str>,
 }
 
@@ -52,7 +54,7 @@ pub(super) struct Recording {
     /// Number of clients when the load starts.
     pub(super) start: u32,
     pub(super) stages: Stages,
-    /// Notes for the user about the assumptions made while parsing.
+    /// Messages that tell the user which assumptions were made while parsing the CSV data.
     pub(super) notes: Vec<String>,
 }
 
@@ -61,8 +63,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String> {
     encoding::text(bytes)
 }
 
-/// Parses a table with a time and a client count in each row, as exported by monitoring systems and
-/// spreadsheets.
+/// Parses CSV with a time and a client count in each row, as exported by monitoring systems and spreadsheets.
 pub(super) fn recorded(csv: &str, selection: &Selection<'_>) -> Result<Recording> {
     ensure!(selection.scale.is_finite() && selection.scale > 0.0, "`load.scale` must be a number above 0");
     let mut notes = Vec::new();
@@ -83,8 +84,9 @@ fn excerpt(text: &str) -> String {
     if chars.next().is_some() { shown + "…" } else { shown }
 }
 
-/// Returns the first 16 items and up to 48 more, evenly spaced. Format detection looks only at this sample,
-/// so its cost does not grow with the input.
+/// Returns a sample of `items`: the first 16, and up to 48 more at even intervals.
+///
+/// Format detection only inspects this sample, so that its cost does not grow with the input.
 fn sample<T>(items: &[T]) -> impl Iterator<Item = &T> {
     let (first, rest) = items.split_at(items.len().min(16));
     first.iter().chain(rest.iter().skip(rest.len() / 48).step_by(rest.len() / 48 + 1))

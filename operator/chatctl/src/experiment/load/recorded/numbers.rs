@@ -33,13 +33,13 @@ pub(super) fn could_be_clients(cell: &str) -> bool {
 /// they can be averages.
 pub(super) fn parse_client_counts(table: &Table<'_>, column: usize) -> Result<Vec<Option<f64>>> {
     let mark = decimal_mark(table, column)?;
-    let of_row = |row: &Row<'_>| {
+    let parse_row = |row: &Row<'_>| {
         let cell = row.cell(column);
         // Editors strip trailing tabs and spaces, so those separators may be missing. A line without any
         // other separator is malformed.
         ensure!(
             row.cells.len() > 1 || table.separator.is_whitespace(),
-            row.error("separate the cells as in the other lines")
+            row.error("use the same cell separator as in the other lines")
         );
         if is_gap(cell) {
             return Ok(None);
@@ -47,15 +47,17 @@ pub(super) fn parse_client_counts(table: &Table<'_>, column: usize) -> Result<Ve
         let remedy = if is_number(cell) {
             "use the same decimal mark in all lines"
         } else {
-            "write a number that is not negative and has no unit, or leave the cell empty"
+            "use a non-negative number without a unit, or leave the cell empty"
         };
         parse_number(cell, mark).map(Some).ok_or_else(|| row.error(remedy))
     };
-    table.rows.iter().map(of_row).collect()
+    table.rows.iter().map(parse_row).collect()
 }
 
-/// Returns the column's decimal mark (`.` or `,`), taken from the first number that is valid with only one of
-/// the two. Returns `None` if no number settles the question.
+/// Detects the decimal mark (`.` or `,`) from the first number in the column that is valid with only one of
+/// them.
+///
+/// Returns `None` if the column has no such number.
 pub(super) fn unambiguous_decimal_mark(table: &Table<'_>, column: usize) -> Option<char> {
     let cells = table.rows.iter().map(|row| row.cell(column));
     cells.filter(|cell| cell.contains(['.', ','])).find_map(|cell| {
@@ -72,10 +74,13 @@ fn decimal_mark(table: &Table<'_>, column: usize) -> Result<char> {
         return Ok(mark);
     }
     // In a column that also contains `120`, `1.250` is unlikely to mean 1.25.
-    let has_whole = has_integers(table, column);
+    let has_integers = has_integers(table, column);
     assume_decimal_point(table, column, |cell| match table.separator {
         ';' => false,
-        ',' => !(cell.contains('.') && has_whole && cell.ends_with('0')),
+        ',' => {
+            let may_separate_thousands = cell.contains('.') && has_integers && cell.ends_with('0');
+            !may_separate_thousands
+        }
         _ => !cell.contains('.'),
     })
 }
@@ -84,45 +89,49 @@ pub(super) fn has_integers(table: &Table<'_>, column: usize) -> bool {
     table.rows.iter().map(|row| row.cell(column)).any(|cell| !cell.contains('.') && !is_gap(cell))
 }
 
-/// Returns `.` as the decimal mark. Fails if a cell's value depends on the mark and `is_english` does not
-/// confirm that the cell uses English notation.
+/// Returns `.` as the column's decimal mark, after checking that this assumption is safe.
+///
+/// Fails on an ambiguous number such as `1.250`, unless `uses_decimal_point` returns `true` for it.
 pub(super) fn assume_decimal_point(
     table: &Table<'_>,
     column: usize,
-    is_english: impl Fn(&str) -> bool,
+    uses_decimal_point: impl Fn(&str) -> bool,
 ) -> Result<char> {
-    let is_unclear = |row: &&Row<'_>| {
+    let is_ambiguous = |row: &&Row<'_>| {
         let cell = row.cell(column);
-        cell.contains(['.', ',']) && !is_english(cell) && parse_number(cell, '.') != parse_number(cell, ',')
+        cell.contains(['.', ','])
+            && !uses_decimal_point(cell)
+            && parse_number(cell, '.') != parse_number(cell, ',')
     };
-    table.rows.iter().find(is_unclear).map_or(Ok('.'), |row| Err(ambiguous_mark_error(row, column)))
+    table.rows.iter().find(is_ambiguous).map_or(Ok('.'), |row| Err(ambiguous_mark_error(row, column)))
 }
 
 fn ambiguous_mark_error(row: &Row<'_>, column: usize) -> Error {
     anyhow!(
-        "line {}: the mark in `{}` may separate thousands or decimals: export whole numbers without separators",
+        "line {}: the separator in `{}` could be a thousands separator or a decimal mark: export whole numbers without separators",
         row.number,
         excerpt(row.cell(column))
     )
 }
 
-/// Parses a finite, non-negative number that uses `mark` as its decimal mark. Accepts thousands separators
-/// and a `K` suffix.
-pub(super) fn parse_number(text: &str, mark: char) -> Option<f64> {
+/// Parses a finite, non-negative number with the given decimal mark. Accepts thousands separators and a `K`
+/// suffix.
+pub(super) fn parse_number(text: &str, decimal_mark: char) -> Option<f64> {
     if let Ok(whole) = text.parse::<u32>() {
         return Some(whole.into());
     }
     let (text, factor) = text.strip_suffix(['k', 'K']).map_or((text, 1.0), |text| (text.trim_end(), 1e3));
-    let (whole, fraction) = text.split_once(mark).unwrap_or((text, ""));
+    let (whole, fraction) = text.split_once(decimal_mark).unwrap_or((text, ""));
     let groups: Vec<&str> =
         whole.split(['.', ',', ' ', '\u{a0}', '\u{2009}', '\u{202f}', '\'', '’']).collect();
     if let [first, rest @ ..] = &groups[..]
         && !rest.is_empty()
-        && (!(1..=3).contains(&first.len())
-            || first.starts_with('0')
-            || rest.iter().any(|group| group.len() != 3))
     {
-        return None;
+        let is_valid_first_group = (1..=3).contains(&first.len()) && !first.starts_with('0');
+        let has_three_digit_groups = rest.iter().all(|group| group.len() == 3);
+        if !is_valid_first_group || !has_three_digit_groups {
+            return None;
+        }
     }
     let point = if fraction.is_empty() { "" } else { "." };
     let number = format!("{}{point}{fraction}", groups.concat()).parse::<f64>().ok()? * factor;

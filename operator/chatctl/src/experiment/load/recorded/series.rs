@@ -6,6 +6,10 @@ use anyhow::{Result, bail};
 
 use super::{columns::Columns, excerpt, table::Table};
 
+/// Fails if rows with equal times indicate that the table mixes several time series.
+///
+/// Otherwise, such rows are duplicates or a sudden change in the load, and a message about them is added to
+/// `notes`.
 pub(super) fn ensure_single_series(
     table: &Table<'_>,
     columns: &Columns,
@@ -15,11 +19,14 @@ pub(super) fn ensure_single_series(
 ) -> Result<()> {
     let rows: Vec<usize> = (0..seconds.len()).collect();
     let times: Vec<_> = rows.chunk_by(|one, other| seconds[*one] == seconds[*other]).collect();
-    let differs = |rows: &[usize]| rows.windows(2).any(|pair| clients[pair[0]] != clients[pair[1]]);
+    let has_different_counts =
+        |rows: &[usize]| rows.windows(2).any(|pair| clients[pair[0]] != clients[pair[1]]);
     let Some(repeated) = times.iter().find(|rows| rows.len() > 1) else { return Ok(()) };
-    let Some(jump) = times.iter().find(|rows| differs(rows)) else {
+    let Some(jump) = times.iter().find(|rows| has_different_counts(rows)) else {
         let line = table.rows[repeated[1]].number;
-        notes.push(format!("Lines that repeat a time and its number, first line {line}, were not added up."));
+        notes.push(format!(
+            "Lines that repeat a time and its client count were not added up. The first is line {line}."
+        ));
         return Ok(());
     };
 
@@ -31,7 +38,7 @@ pub(super) fn ensure_single_series(
             if first != second && column != columns.clients && !labels.insert((column, first, second)) {
                 bail!(
                     "line {}: the table has several series with the same times, such as `{}` and `{}`: export their \
-                     sum, or one of them",
+                     sum or a single series",
                     other.number,
                     excerpt(first),
                     excerpt(second)
@@ -41,21 +48,25 @@ pub(super) fn ensure_single_series(
     }
 
     let line = table.rows[jump[1]].number;
-    let jumps = times.iter().filter(|rows| differs(rows)).count();
-    let holds = |pair: &[&[usize]]| {
+    let jumps = times.iter().filter(|rows| has_different_counts(rows)).count();
+    let is_constant_between = |pair: &[&[usize]]| {
         pair[0].last().map(|row| clients[*row]) == pair[1].first().map(|row| clients[*row])
     };
-    let is_stairs =
-        times.len() > 1 && times.windows(2).all(holds) && times.iter().all(|rows| rows.len() <= 2);
+    let has_at_most_two_rows_per_time = times.iter().all(|rows| rows.len() <= 2);
+    let is_step_function =
+        times.len() > 1 && times.windows(2).all(is_constant_between) && has_at_most_two_rows_per_time;
     // A hand-written load with jumps has a single row for its first and for its last time.
-    let is_crowded = times.iter().any(|rows| rows.len() > 2)
-        || [times.first(), times.last()].iter().flatten().any(|rows| rows.len() > 1);
-    if jumps * 2 > times.len() && is_crowded && !is_stairs {
+    let repeats_first_or_last_time =
+        [times.first(), times.last()].iter().flatten().any(|rows| rows.len() > 1);
+    let looks_hand_written = has_at_most_two_rows_per_time && !repeats_first_or_last_time;
+    let jumps_at_most_times = jumps * 2 > times.len();
+    if jumps_at_most_times && !looks_hand_written && !is_step_function {
         bail!(
-            "line {line}: most times have several numbers. Of several series, export their sum or one of them; if \
-             the times have lost digits, export them in full"
+            "line {line}: most times have several client counts. If the table contains several series, export their \
+             sum or a single series. If the times have lost digits through rounding, export them with full precision"
         );
     }
-    notes.push(format!("Lines with the same time, first line {line}, were read as a jump."));
+    notes
+        .push(format!("Lines with the same time were read as a jump in the load. The first is line {line}."));
     Ok(())
 }

@@ -39,23 +39,25 @@ impl<'a> Row<'a> {
         self.cells.iter().filter(|cell| !cell.is_empty()).count()
     }
 
-    /// Returns whether this looks like a data row. That includes a row with a malformed time, which must not
-    /// be skipped as a title.
+    /// Returns whether this row looks like data rather than a title or header.
+    ///
+    /// A row with a malformed time counts as data, so that it is reported instead of skipped.
     fn is_data(&self) -> bool {
         let first = self.cell(0);
-        let is_damaged = || {
+        let has_malformed_time = || {
             first.starts_with(|first: char| first.is_ascii_digit())
                 && self.cells.iter().skip(1).any(|cell| numbers::is_number(cell))
         };
         !headings::is_time(first)
-            && (times::is_time(first) || cells::has_time_and_number(&self.cells) || is_damaged())
+            && (times::is_time(first) || cells::has_time_and_number(&self.cells) || has_malformed_time())
     }
 
     fn could_be_headings(&self) -> bool {
         let is_value = |cell: &&str| numbers::is_number(cell) || times::is_time(cell);
-        self.cells.len() > 1
-            && (self.non_empty_cell_count() > 1 || self.cell(0).is_empty())
-            && (headings::is_time(self.cell(0)) || !self.cells.iter().any(is_value))
+        // A single non-empty cell is a title, unless it follows an unnamed first column.
+        let is_title = self.non_empty_cell_count() <= 1 && !self.cell(0).is_empty();
+        let has_heading_text = || headings::is_time(self.cell(0)) || !self.cells.iter().any(is_value);
+        self.cells.len() > 1 && !is_title && has_heading_text()
     }
 }
 
@@ -65,33 +67,38 @@ impl<'a> Table<'a> {
             cells::lines(csv).into_iter().partition(|(_, text)| is_comment(text));
         ensure!(
             !lines.first().is_some_and(|(_, text)| is_json_or_markup(text)),
-            "this is JSON or markup, not lines with a time and a number of clients: export the data as CSV"
+            "the data is JSON or markup, but must be lines with a time and a number of clients: export the data as CSV"
         );
         let separator = cells::detect_separator(&lines);
-        let row = |(number, text)| Row { number, text, cells: cells::split(text, separator) };
+        let row =
+            |(line_number, text)| Row { number: line_number, text, cells: cells::split(text, separator) };
         let mut rows: Vec<_> = lines.into_iter().map(row).collect();
 
         // A date alone above the headings is a title.
         let is_title = |at: usize| {
             rows[at].non_empty_cell_count() == 1 && rows.get(at + 1).is_some_and(|next| !next.is_data())
         };
-        let data =
+        let first_data_row =
             (0..rows.len()).find(|at| rows[*at].is_data() && !is_title(*at)).unwrap_or(rows.len().min(1));
         // Rows between the headings and the first valid row belong to the table, so they are rejected later
         // instead of being skipped.
-        let above = rows[..data].iter().rposition(Row::could_be_headings).map_or(data, |at| at + 1);
-        let mut titles: Vec<_> = rows.drain(..above).collect();
+        let body_start = rows[..first_data_row]
+            .iter()
+            .rposition(Row::could_be_headings)
+            .map_or(first_data_row, |at| at + 1);
+        let mut titles: Vec<_> = rows.drain(..body_start).collect();
         let [first, _, ..] = &rows[..] else { return Err(too_few_rows_error()) };
         let width = first.cells.len();
-        let heading =
-            titles.pop_if(|row| row.cells.len() > 1 || separator == WHITESPACE && width == 2).or_else(|| {
-                // NumPy and gnuplot have the headings in a comment.
-                let (number, text) = comments.iter().rfind(|(number, _)| *number < first.number)?;
-                let row = row((*number, text.trim_start().trim_start_matches('#')));
-                let is_named =
-                    row.cells.iter().any(|cell| headings::is_time(cell) || headings::is_clients(cell));
-                (row.cells.len() == width && (is_named || separator != WHITESPACE)).then_some(row)
-            });
+        // In a two-column table, a header with a single word is also accepted if whitespace separates the cells.
+        let allows_single_heading = separator == WHITESPACE && width == 2;
+        let heading = titles.pop_if(|row| row.cells.len() > 1 || allows_single_heading).or_else(|| {
+            // NumPy and gnuplot write the headings in a comment.
+            let (number, text) = comments.iter().rfind(|(number, _)| *number < first.number)?;
+            let row = row((*number, text.trim_start().trim_start_matches('#')));
+            let has_known_heading =
+                row.cells.iter().any(|cell| headings::is_time(cell) || headings::is_clients(cell));
+            (row.cells.len() == width && (has_known_heading || separator != WHITESPACE)).then_some(row)
+        });
         if let Some(last) = titles.last() {
             notes.push(format!("The text above the table, up to line {}, was skipped.", last.number));
         }
@@ -115,31 +122,38 @@ impl<'a> Table<'a> {
         self.headings.get(column).unwrap_or(&"")
     }
 
-    /// Returns whether each row starts with a row number that has no heading, as R and pandas may write it.
+    /// Returns whether each row starts with a row number that has no column heading. R and pandas can export
+    /// tables in this form.
     fn has_row_names(&self) -> bool {
-        let has_name = |row: &Row<'_>| {
-            row.cells.len() == self.headings.len() + 1
-                && row.cell(0).parse::<u32>().is_ok()
-                // Otherwise the surplus cell may be the rest of a number with a comma.
-                && (row.text.starts_with('"') && !row.text.contains("\",\"")
-                    || row.cells.iter().any(|cell| dates::parse(cell).is_some()))
+        let starts_with_row_number = |row: &Row<'_>| {
+            let has_extra_cell = row.cells.len() == self.headings.len() + 1;
+            // Without one of these two indications, the extra cell may be the rest of a number with a comma.
+            let quotes_only_row_number = || row.text.starts_with('"') && !row.text.contains("\",\"");
+            let has_date = || row.cells.iter().any(|cell| dates::parse(cell).is_some());
+            has_extra_cell && row.cell(0).parse::<u32>().is_ok() && (quotes_only_row_number() || has_date())
         };
+        let has_value_in_last_cell = |row: &Row<'_>| !row.cell(self.headings.len()).is_empty();
         !self.headings.is_empty()
-            && self.rows.iter().all(has_name)
-            && self.rows.iter().any(|row| !row.cell(self.headings.len()).is_empty())
+            && self.rows.iter().all(starts_with_row_number)
+            && self.rows.iter().any(has_value_in_last_cell)
     }
 
-    /// Matches the headings of a whitespace-separated table to its columns. Fails if rows differ in length,
-    /// because an empty cell is invisible and would shift the following cells.
+    /// Matches the headings of a whitespace-separated table to its columns.
+    ///
+    /// Fails if the rows have different numbers of cells, because an empty cell would silently shift the
+    /// cells after it.
     fn align_columns(&mut self) -> Result<()> {
         let width = self.rows.iter().find(|row| row.cells.len() > 1).map_or(0, |row| row.cells.len());
-        let is_uneven = |row: &&Row<'_>| row.cells.len() != width && (width, row.cells.len()) != (2, 1);
-        if let Some(row) = self.rows.iter().find(is_uneven) {
+        let has_wrong_width = |row: &&Row<'_>| {
+            let is_missing_value = width == 2 && row.cells.len() == 1;
+            row.cells.len() != width && !is_missing_value
+        };
+        if let Some(row) = self.rows.iter().find(has_wrong_width) {
             return Err(row.error("give all lines the same number of cells, or separate them with commas"));
         }
-        let is_split = |pair: &[&str]| pair.iter().all(|heading| headings::is_time(heading));
+        let are_time_headings = |pair: &[&str]| pair.iter().all(|heading| headings::is_time(heading));
         if self.headings.len() > width
-            && let Some(at) = self.headings.windows(2).position(is_split)
+            && let Some(at) = self.headings.windows(2).position(are_time_headings)
         {
             // The date and the time of day are one cell.
             self.headings.remove(at);
@@ -147,7 +161,7 @@ impl<'a> Table<'a> {
         if self.headings.len() != width && !self.headings.is_empty() {
             if width > 2 || self.headings.iter().skip(1).any(|word| headings::unit(word).is_some()) {
                 bail!(
-                    "line {}: the cells do not match the headings above: separate both with commas",
+                    "line {}: the number of cells does not match the number of headings: separate cells and headings with commas",
                     self.rows[0].number
                 );
             }
@@ -159,20 +173,23 @@ impl<'a> Table<'a> {
 
 fn too_few_rows_error() -> Error {
     anyhow!(
-        "at least two lines with a time and a number of clients are needed: the table itself, \
+        "the load needs at least two lines, each with a time and a number of clients. Provide the CSV data itself, \
          not the name of a file"
     )
 }
 
-/// Returns whether `line` is a `#` comment. An index heading `#` and spreadsheet errors such as `#N/A`,
-/// `#REF!` and `####` do not count.
+/// Returns whether `line` is a comment that starts with `#`.
+///
+/// A column heading `#` and spreadsheet errors such as `#N/A`, `#REF!` and `####` are not comments.
 fn is_comment(line: &str) -> bool {
     let line = line.trim_start().trim_start_matches('"');
     let Some(rest) = line.strip_prefix('#') else { return false };
     rest.split_once([',', ';', '\t']).is_none_or(|(first, _)| {
         let first = first.trim_end_matches('"');
-        !(first.bytes().all(|byte| byte == b'#')
-            || ["N/A", "NV", "REF!", "VALUE!", "NUM!", "NAME?", "DIV/0!"].contains(&first))
+        let is_only_hashes = first.bytes().all(|byte| byte == b'#');
+        let is_spreadsheet_error =
+            ["N/A", "NV", "REF!", "VALUE!", "NUM!", "NAME?", "DIV/0!"].contains(&first);
+        !is_only_hashes && !is_spreadsheet_error
     })
 }
 

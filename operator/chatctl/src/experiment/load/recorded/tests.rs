@@ -21,7 +21,7 @@ fn assert_rejected(csv: &str, selection: &Selection<'_>, cause: &str) {
 }
 
 #[test]
-fn recorded_loads_are_read_as_monitoring_writes_them() {
+fn exports_of_common_tools_are_parsed() {
     for csv in [
         "0,100\n10,200\n20,100\n",
         "0,100\n10s,200\n20s,100",
@@ -76,7 +76,7 @@ fn recorded_loads_are_read_as_monitoring_writes_them() {
 }
 
 #[test]
-fn numbers_of_dashboards_and_spreadsheets_are_read_as_people_read_them() {
+fn formatted_numbers_of_dashboards_and_spreadsheets_are_parsed() {
     for csv in [
         "sep=,\nTime,Connections\n0,120\n10,\"1,250\"\n20,250.4\n,\n",
         "Zeit;Anzahl\r0;120\r10;1.250\r20;250,4\r",
@@ -139,20 +139,20 @@ fn times_six_hours_apart_are_read_in_every_form() {
 }
 
 #[test]
-fn gaps_are_bridged() {
+fn missing_values_are_interpolated() {
     for gap in ["", " ", "\"\"", "NaN", "n/a", "NA", "null", "None", "-", "#N/A", "undefined"] {
         let csv = format!("0,{gap}\n10,1\n20,{gap}\n30,3\n40,{gap}\n50,{gap}\n60,6\n70,{gap}");
         let recording = read(&csv, &ALL);
         assert_eq!(points(&recording), [(0, 1), (20, 3), (50, 6)], "{csv}");
         assert_eq!(
             recording.notes[1],
-            "2 gaps were bridged by straight lines; the longest is 30s from line 4."
+            "2 gaps were filled by linear interpolation; the longest is 30s from line 4."
         );
     }
 }
 
 #[test]
-fn two_lines_with_one_time_are_a_jump() {
+fn two_lines_with_the_same_time_are_a_jump_in_the_load() {
     for (csv, expected) in [
         ("0,1\n10,1\n10,5\n20,5", [(0, 1), (10, 1), (10, 5), (20, 5)]),
         ("0,0\n0,5\n10,5\n10,0", [(0, 0), (0, 5), (10, 5), (10, 0)]),
@@ -165,7 +165,7 @@ fn two_lines_with_one_time_are_a_jump() {
 #[test]
 fn assumptions_are_reported_as_notes() {
     for (csv, note) in [
-        ("46085,1\n46085.25,2", "a spreadsheet's days"),
+        ("46085,1\n46085.25,2", "spreadsheet serial dates"),
         ("0,1\n1,2\n2,3", "read as seconds"),
         ("23:00,1\n01:00,2", "across midnight"),
         ("Report\ntime,n\n0,1\n10,2", "up to line 1, was skipped"),
@@ -184,10 +184,10 @@ fn ambiguous_input_is_rejected_with_line_and_cause() {
         ("Time,a,b\n0,100,100\n10,100,100", "`load.column` to one of 2 `a`, 3 `b`"),
         ("Time,clients\n0,120\n10,1,250", "needs quotes"),
         ("Time,clients\n0,1,120\n1,1,250", "needs quotes"),
-        ("0;120\n10;1.250", "line 2: the mark in `1.250`"),
-        ("0,120\n10,1.250", "line 2: the mark in `1.250`"),
-        ("0;120\n10;133,333", "line 2: the mark in `133,333`"),
-        ("0;1\n1.000;2", "line 2: the mark in `1.000`"),
+        ("0;120\n10;1.250", "line 2: the separator in `1.250`"),
+        ("0,120\n10,1.250", "line 2: the separator in `1.250`"),
+        ("0;120\n10;133,333", "line 2: the separator in `133,333`"),
+        ("0;1\n1.000;2", "line 2: the separator in `1.000`"),
         ("Time,Online,CPU user %\n0,500,12\n10,900,20", "unclear which"),
         ("Time,clients,cpu\n0,,5\n10,,7", "line 2: `0,,5` is not"),
         ("Time,clients,note\n0,120,ok\n10,1,250,ok", "needs quotes"),
@@ -213,15 +213,15 @@ fn ambiguous_input_is_rejected_with_line_and_cause() {
         ("02/03/2026 18:00,1\n02/03/2026 19:00,2", "line 1: the order of day and month"),
         ("01/01/2026,1\n01/02/2026,2\n01/03/2026,3", "line 1: the order of day and month"),
         ("13/01/2026,1\n14/01/2026,2\n01/15/2026,3", "line 3: `01/15/2026,3` is not"),
-        ("46085,1\n46086,2", "seconds or a spreadsheet's days"),
-        ("0.75,1\n0.875,2", "seconds or a spreadsheet's days"),
+        ("46085,1\n46086,2", "seconds or spreadsheet days"),
+        ("0.75,1\n0.875,2", "seconds or spreadsheet days"),
         ("0,100,5\n1,200,7", "unclear which"),
         ("day,hour,n\n1,0,5\n1,1,6\n1,2,7", "unclear which"),
-        ("day,hour,clients\n1,0,5\n1,1,6\n1,2,7", "most times have several numbers"),
+        ("day,hour,clients\n1,0,5\n1,1,6\n1,2,7", "most times have several client counts"),
         ("month,n\n1,1\n2,2", "no fixed length"),
         ("t,pod,n\n0,a,1\n0,b,2\n10,a,3\n10,b,4", "line 5: the table has several series"),
         ("t,pod,n\n0,a,1\n10,a,2\n0,b,3\n10,b,4", "of several series"),
-        ("0,1\n0,2\n10,3\n10,4", "line 2: most times have several numbers"),
+        ("0,1\n0,2\n10,3\n10,4", "line 2: most times have several client counts"),
         ("1.76988E+09,1\n1.76988E+09,2\n1.76988E+09,3", "lost digits"),
         ("t a clients b\n0 1 2 3\n10 2 3\n20 1 2 3", "line 3: `10 2 3` is not"),
         ("{\"status\":\"success\",\n\"data\":[]}", "JSON"),
@@ -245,7 +245,7 @@ fn a_column_is_selected_and_scaled() {
         ("0", 1.0, "no column `0`"),
         ("6", 1.0, "no column `6`"),
         (" a", 1.0, "several columns"),
-        ("time", 1.0, "the column of the times"),
+        ("time", 1.0, "selects the time column"),
         ("a", 0.0, "above 0"),
         ("a", f64::NAN, "above 0"),
         ("a", 1e10, "line 2: too many clients"),
@@ -255,7 +255,7 @@ fn a_column_is_selected_and_scaled() {
 }
 
 #[test]
-fn the_load_is_cut_exactly() {
+fn from_and_to_select_an_exact_time_range() {
     let table =
         |heading, times: [&str; 3]| format!("{heading},n\n{},0\n{},600\n{},0", times[0], times[1], times[2]);
     let dates = table("t", ["31.01.2026 18:00", "01.02.2026 00:00", "01.02.2026 06:00"]);
@@ -290,17 +290,17 @@ fn the_load_is_cut_exactly() {
     for (csv, from, to, cause) in [
         (&dates, Some("2026-01-31"), None, range),
         (&dates, None, Some("13h"), range),
-        (&dates, Some("12h"), None, "nothing lies between"),
-        (&dates, Some("2h"), Some("1h"), "nothing lies between"),
-        (&dates, Some("6"), None, "`load.from`: `6` is not a time"),
-        (&hours, None, Some("2026-01-31"), "`load.to`: `2026-01-31` is not a time"),
+        (&dates, Some("12h"), None, "contains no data"),
+        (&dates, Some("2h"), Some("1h"), "contains no data"),
+        (&dates, Some("6"), None, "`load.from`: `6` is not a valid time"),
+        (&hours, None, Some("2026-01-31"), "`load.to`: `2026-01-31` is not a valid time"),
     ] {
         assert_rejected(csv, &Selection { from, to, ..ALL }, cause);
     }
 }
 
 #[test]
-fn a_file_means_the_same_in_every_encoding() {
+fn supported_encodings_are_decoded_and_binary_files_rejected() {
     let text = "Zeit;Gäste – €\r\n0;1\r\n";
     let marked = format!("\u{feff}{text}");
     let mut files = vec![text.into(), marked.clone().into(), b"Zeit;G\xE4ste \x96 \x80\r\n0;1\r\n".to_vec()];

@@ -9,15 +9,16 @@ use super::super::{
     table::Table,
 };
 
-/// Parses a cell that supplements a separate date column: a time of day, or a whole hour.
+/// Parses a time of day or a whole hour, for tables that have the date in a separate column.
 pub(super) fn parse_time_of_day(cell: &str) -> Option<ParsedTime> {
     let hour =
         || Some(ParsedTime { date: None, clock: f64::from(cell.parse::<u8>().ok()?) * HOUR, offset: None });
-    dates::parse(cell).or_else(hour).filter(|written| written.date.is_none() && written.clock <= DAY)
+    dates::parse(cell).or_else(hour).filter(|parsed| parsed.date.is_none() && parsed.clock <= DAY)
 }
 
-/// Adjusts times of day in place so that they continue across midnight. Returns `true` if the column turns
-/// out to contain elapsed times (`mm:ss`) instead, which are then converted.
+/// Adjusts times of day in place so that they keep increasing past midnight.
+///
+/// If the column contains elapsed times (`mm:ss`) instead, converts them and returns `true`.
 pub(super) fn normalize_times(
     table: &Table<'_>,
     column: usize,
@@ -25,20 +26,21 @@ pub(super) fn normalize_times(
     notes: &mut Vec<String>,
 ) -> Result<bool> {
     let heading = table.heading(column).to_lowercase();
-    let is_short =
+    let has_two_fields =
         |cell: &str| cell.matches(':').count() == 1 && cell.ends_with(|last: char| last.is_ascii_digit());
-    if table.rows.iter().all(|row| is_short(row.cell(column))) {
-        let says_hours = heading.contains("h:m") || headings::unit(&heading) == Some(HOUR);
-        if !says_hours && (heading.contains("m:ss") || headings::unit(&heading) == Some(60.0)) {
+    if table.rows.iter().all(|row| has_two_fields(row.cell(column))) {
+        let heading_means_hours = heading.contains("h:m") || headings::unit(&heading) == Some(HOUR);
+        let heading_means_minutes = heading.contains("m:ss") || headings::unit(&heading) == Some(60.0);
+        if !heading_means_hours && heading_means_minutes {
             for time in &mut *seconds {
                 *time /= 60.0;
             }
             return Ok(true);
         }
-        if !says_hours {
+        if !heading_means_hours {
             if let Some((row, _)) = table.rows.iter().zip(&*seconds).find(|(_, time)| **time > DAY) {
                 bail!(
-                    "line {}: `{}` may be hours or minutes: call the column `time (hh:mm)` or `time (mm:ss)`",
+                    "line {}: `{}` may be hours or minutes: change the column heading to `time (hh:mm)` or `time (mm:ss)`",
                     row.number,
                     excerpt(row.cell(column))
                 );
@@ -55,7 +57,8 @@ pub(super) fn normalize_times(
         seconds.reverse();
     }
     // A smaller step back means the end of daylight saving time or unsorted rows, and is rejected later.
-    let (mut days, mut last) = (0.0, 0.0);
+    let mut days = 0.0;
+    let mut last = 0.0;
     for time in &mut *seconds {
         if last - *time >= DAY / 2.0 {
             days += DAY;
@@ -67,7 +70,9 @@ pub(super) fn normalize_times(
         seconds.reverse();
     }
     if days > 0.0 {
-        notes.push("The times have no date, and were continued across midnight.".to_owned());
+        notes.push(
+            "The times have no dates, so the recording was assumed to continue across midnight.".to_owned(),
+        );
     }
     Ok(false)
 }

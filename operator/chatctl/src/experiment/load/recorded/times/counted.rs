@@ -16,7 +16,7 @@ use super::{
     MAX_UNIX_SECONDS, MIN_UNIX_SECONDS, format_duration,
 };
 
-/// Range of spreadsheet serial dates for the years 1990 to 2049.
+/// Range of spreadsheet serial dates (days since 1899-12-30) for the years 1990 to 2049.
 const SERIAL_DATE_RANGE: Range<f64> = 32_874.0..54_789.0;
 /// Spreadsheet serial date of the Unix epoch, 1970-01-01.
 const SERIAL_OF_EPOCH: f64 = 25_569.0;
@@ -50,11 +50,13 @@ impl NumericFormat {
             return with(Interpretation::Unit(unit.unwrap_or(1.0)));
         }
         let (line, example) = (table.rows[0].number, table.rows[0].cell(column));
-        if cells().all(|cell| {
-            parse_plain_number(cell, mark).is_none()
-                || cell.len() == example.len() && dates::parse_compact(cell).is_some()
-        }) {
-            notes.push(format!("Times such as {} were read as the digits of a date.", excerpt(example)));
+        let is_compact_date =
+            |cell: &str| cell.len() == example.len() && dates::parse_compact(cell).is_some();
+        if cells().all(|cell| parse_plain_number(cell, mark).is_none() || is_compact_date(cell)) {
+            notes.push(format!(
+                "Times such as {} were read as dates that start with YYYYMMDD.",
+                excerpt(example)
+            ));
             return with(Interpretation::CompactDate);
         }
         ensure!(
@@ -62,39 +64,43 @@ impl NumericFormat {
             "line {line}: months and years have no fixed length: write dates as 2026-01-31"
         );
 
-        let (least, most) = values
-            .iter()
-            .fold((f64::MAX, 0.0_f64), |(least, most), value| (least.min(*value), most.max(*value)));
+        let min = values.iter().copied().fold(f64::MAX, f64::min);
+        let max = values.iter().copied().fold(0.0, f64::max);
         let changes = values.windows(2).filter(|pair| pair[0] != pair[1]).count();
-        let step = (most - least) / changes.max(1) as f64;
-        let could_be_serial = SERIAL_DATE_RANGE.contains(&least)
-            && SERIAL_DATE_RANGE.contains(&most)
+        let mean_step = (max - min) / changes.max(1) as f64;
+        let could_be_serial = SERIAL_DATE_RANGE.contains(&min)
+            && SERIAL_DATE_RANGE.contains(&max)
             && unit.is_none_or(|unit| unit == DAY);
-        // Read as seconds, these values would mean several samples per second starting about ten hours in,
+        // Read as seconds, such values would mean several samples per second starting about ten hours in,
         // which is implausible.
-        if could_be_serial && (step < 0.9 || unit.is_some() || headings::is_date(heading)) {
-            notes.push(format!("Times such as {} were read as a spreadsheet's days.", excerpt(example)));
+        let is_too_dense_for_seconds = mean_step < 0.9;
+        let heading_means_days = unit.is_some() || headings::is_date(heading);
+        if could_be_serial && (is_too_dense_for_seconds || heading_means_days) {
+            notes.push(format!("Times such as {} were read as spreadsheet serial dates.", excerpt(example)));
             return with(Interpretation::Serial);
         }
+        let is_elapsed_time = max < MIN_UNIX_SECONDS;
         if unit.is_none() {
-            let is_part_of_a_day = most <= 1.0 && values.iter().any(|value| value.fract() != 0.0);
-            if is_part_of_a_day || could_be_serial && (step < 1.5 || step == 7.0) {
+            let could_be_fraction_of_day = max <= 1.0 && values.iter().any(|value| value.fract() != 0.0);
+            let could_be_daily_or_weekly = could_be_serial && (mean_step < 1.5 || mean_step == 7.0);
+            if could_be_fraction_of_day || could_be_daily_or_weekly {
                 bail!(
-                    "line {line}: times such as `{}` may be seconds or a spreadsheet's days: call the column \
-                     `seconds` or `days` in the first line",
+                    "line {line}: times such as `{}` may be seconds or spreadsheet days: change the column heading \
+                     to `seconds` or `days`",
                     excerpt(example)
                 );
             }
-            if could_be_serial || step <= 1.0 && most < MIN_UNIX_SECONDS {
+            let could_be_larger_unit = mean_step <= 1.0 && is_elapsed_time;
+            if could_be_serial || could_be_larger_unit {
                 notes.push(
-                    "The times were read as seconds; a heading such as `minutes` or `days` changes that."
+                    "The times were read as seconds. For another unit, use a heading such as `minutes` or `days`."
                         .to_owned(),
                 );
             }
         }
-        if let Some(unit) = unit.filter(|unit| *unit > 1.0 && most < MIN_UNIX_SECONDS) {
+        if let Some(unit) = unit.filter(|unit| *unit > 1.0 && is_elapsed_time) {
             notes.push(format!(
-                "By the heading `{}`, a time of 1 was read as {}.",
+                "Based on the heading `{}`, the times were read in units of {}.",
                 excerpt(heading),
                 format_duration(unit)
             ));
@@ -102,8 +108,10 @@ impl NumericFormat {
         with(Interpretation::Unit(unit.unwrap_or(1.0)))
     }
 
-    /// Parses the cell as a date or a time of day. Digits-only dates are accepted only if the column uses
-    /// them.
+    /// Parses the cell as a date or a time of day.
+    ///
+    /// A digits-only date such as `20260131` is accepted only if the whole column was detected to use that
+    /// format.
     pub(super) fn parse_date(&self, cell: &str) -> Option<ParsedTime> {
         let digits = || dates::parse_compact(cell).filter(|_| self.meaning == Interpretation::CompactDate);
         digits().or_else(|| dates::parse(cell))
@@ -130,22 +138,27 @@ impl NumericFormat {
     }
 }
 
-/// Parses a numeric time. Unlike a client count, a time may not have a `K` suffix or be slightly negative.
+/// Parses a number in the time column. Rejects a `K` suffix and negative values.
 fn parse_plain_number(cell: &str, mark: char) -> Option<f64> {
     let is_plain = !cell.ends_with(['k', 'K']) && !cell.contains(':');
     let number = is_plain.then(|| numbers::parse_number(cell, mark))??;
     (!cell.starts_with('-') || cell.parse() == Ok(0.0)).then_some(number)
 }
 
-/// Detects the decimal mark of a time column. Times often have three decimals, so a point is considered
-/// ambiguous only in round numbers such as `1.000`, in a column that also contains integers.
+/// Detects the decimal mark (`.` or `,`) of a time column.
+///
+/// Times often have three decimals, so a point usually counts as a decimal mark. It is ambiguous only in a
+/// round number such as `1.000`, and only if the column also contains integers.
 fn decimal_mark(table: &Table<'_>, column: usize) -> Result<char> {
     if let Some(mark) = numbers::unambiguous_decimal_mark(table, column) {
         return Ok(mark);
     }
-    let has_whole = numbers::has_integers(table, column);
+    let has_integers = numbers::has_integers(table, column);
     numbers::assume_decimal_point(table, column, |cell| match table.separator {
         ',' => true,
-        _ => !(cell.contains(',') || has_whole && cell.ends_with("00")),
+        _ => {
+            let may_be_round_thousands = has_integers && cell.ends_with("00");
+            !cell.contains(',') && !may_be_round_thousands
+        }
     })
 }

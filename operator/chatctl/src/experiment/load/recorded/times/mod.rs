@@ -19,8 +19,8 @@ mod clocks;
 mod counted;
 mod order;
 
-/// Smallest number of seconds that is interpreted as a Unix timestamp. Smaller numbers are relative to the
-/// start of the load.
+/// Smallest number of seconds that is interpreted as a Unix timestamp. Smaller numbers are interpreted as
+/// elapsed time.
 pub(super) const MIN_UNIX_SECONDS: f64 = 1e9;
 /// Upper bound for a Unix timestamp in seconds. Larger numbers are interpreted as milli-, micro- or
 /// nanoseconds.
@@ -41,8 +41,16 @@ pub(super) struct Times {
     origin: Origin,
     numeric_format: NumericFormat,
     order: Option<Order>,
-    /// Changes of the UTC offset, as `(time of the change, new offset)` in seconds.
-    offsets: Vec<(f64, f64)>,
+    /// The UTC offsets that the rows specify, with one entry for each change of the offset.
+    offset_changes: Vec<OffsetChange>,
+}
+
+/// A change of the UTC offset within a recording, for example at the end of daylight saving time.
+struct OffsetChange {
+    /// Time of the first row that has the new offset, in seconds.
+    time: f64,
+    /// The new UTC offset, in seconds.
+    utc_offset: f64,
 }
 
 pub(super) fn is_time(cell: &str) -> bool {
@@ -67,7 +75,7 @@ fn parse_duration(text: &str) -> Option<f64> {
 
 fn invalid_time_error(row: &Row<'_>, cell: &str) -> Error {
     row.error(if cell.contains(|char: char| char.is_ascii_digit()) {
-        "write dates as 2026-01-31 18:00:00, with the year and in UTC or with their offset"
+        "write dates as 2026-01-31 18:00:00, with the year, and either in UTC or with a UTC offset"
     } else if cell.starts_with("##") {
         "widen the column in the spreadsheet, and save it again"
     } else {
@@ -77,40 +85,38 @@ fn invalid_time_error(row: &Row<'_>, cell: &str) -> Error {
 
 impl Times {
     pub(super) fn parse(table: &Table<'_>, columns: &Columns, notes: &mut Vec<String>) -> Result<Self> {
-        let counting = NumericFormat::detect(table, columns.time, notes)?;
-        let written = |row: &Row<'_>| {
-            let date = counting.parse_date(row.cell(columns.time));
+        let numeric_format = NumericFormat::detect(table, columns.time, notes)?;
+        let parse_row = |row: &Row<'_>| {
+            let date = numeric_format.parse_date(row.cell(columns.time));
             let Some(cell) = columns.time_of_day.map(|column| row.cell(column)) else { return Ok(date) };
-            let both = date
-                .zip(clocks::parse_time_of_day(cell))
-                .filter(|(date, _)| date.date.is_some() && date.clock == 0.0);
-            let (date, clock) = both.ok_or_else(|| invalid_time_error(row, row.cell(columns.time)))?;
-            Ok(Some(ParsedTime { date: date.date, ..clock }))
+            let date_only = date.filter(|date| date.date.is_some() && date.clock == 0.0);
+            let both = date_only.zip(clocks::parse_time_of_day(cell));
+            let (date, time_of_day) = both.ok_or_else(|| invalid_time_error(row, row.cell(columns.time)))?;
+            Ok(Some(ParsedTime { date: date.date, ..time_of_day }))
         };
-        let written = table.rows.iter().map(written).collect::<Result<Vec<_>>>()?;
-        let order = order::infer_order(table, columns.time, &written, notes)?;
+        let parsed = table.rows.iter().map(parse_row).collect::<Result<Vec<_>>>()?;
+        let order = order::infer_order(table, columns.time, &parsed, notes)?;
 
         let mut times = Self {
             seconds: Vec::new(),
             origin: Origin::Relative,
-            numeric_format: counting,
+            numeric_format,
             order,
-            offsets: Vec::new(),
+            offset_changes: Vec::new(),
         };
-        for (row, written) in table.rows.iter().zip(&written) {
+        for (row, parsed) in table.rows.iter().zip(&parsed) {
             let cell = row.cell(columns.time);
-            let (seconds, origin) =
-                times.read(cell, *written).ok_or_else(|| invalid_time_error(row, cell))?;
+            let (seconds, origin) = times.read(cell, *parsed).ok_or_else(|| invalid_time_error(row, cell))?;
             match times.seconds.last() {
                 None => times.origin = origin,
                 // A recording with Unix timestamps may cross `MIN_UNIX_SECONDS`.
                 Some(last) if origin == times.origin || seconds.min(*last) > MIN_UNIX_SECONDS - YEAR => {}
-                Some(_) => return Err(row.error("write its time in the same form as in the lines above")),
+                Some(_) => return Err(row.error("use the same time format as in the lines above")),
             }
-            if let Some(offset) = written.and_then(|written| written.offset)
-                && times.offsets.last().is_none_or(|(_, last)| *last != offset)
+            if let Some(offset) = parsed.and_then(|parsed| parsed.offset)
+                && times.offset_changes.last().is_none_or(|last| last.utc_offset != offset)
             {
-                times.offsets.push((seconds, offset));
+                times.offset_changes.push(OffsetChange { time: seconds, utc_offset: offset });
             }
             times.seconds.push(seconds);
         }
@@ -122,77 +128,81 @@ impl Times {
         Ok(times)
     }
 
-    fn read(&self, cell: &str, written: Option<ParsedTime>) -> Option<(f64, Origin)> {
-        if let Some(written) = written {
-            let origin = if written.date.is_some() { Origin::Epoch } else { Origin::Midnight };
-            return Some((written.seconds(self.order.unwrap_or(Order::DayMonthYear))?, origin));
+    fn read(&self, cell: &str, parsed: Option<ParsedTime>) -> Option<(f64, Origin)> {
+        if let Some(parsed) = parsed {
+            let origin = if parsed.date.is_some() { Origin::Epoch } else { Origin::Midnight };
+            return Some((parsed.seconds(self.order.unwrap_or(Order::DayMonthYear))?, origin));
         }
         let seconds = self.numeric_format.seconds(cell).or_else(|| parse_duration(cell))?;
         Some((seconds, if self.numeric_format.is_date(seconds) { Origin::Epoch } else { Origin::Relative }))
     }
 
-    /// Parses the value of `load.from` or `load.to` into seconds on this column's time scale. A duration is
-    /// relative to `first`. A time of day means its next occurrence at or after `earliest`.
-    pub(super) fn parse_bound(&self, text: &str, first: f64, earliest: f64) -> Result<f64> {
+    /// Parses the start or end of a time range (`load.from` or `load.to`) into seconds, comparable to the
+    /// rows' times.
+    ///
+    /// A duration is relative to `first_row_time`. A time of day means its next occurrence at or after
+    /// `earliest`.
+    pub(super) fn parse_bound(&self, text: &str, first_row_time: f64, earliest: f64) -> Result<f64> {
         let text = text.trim();
         if let Some(duration) = parse_duration(text) {
-            return Ok(first + duration);
+            return Ok(first_row_time + duration);
         }
-        let wrong = || {
-            let dates = if self.origin == Origin::Epoch {
+        let error_message = || {
+            let expected = if self.origin == Origin::Epoch {
                 "a date such as 2026-01-31T18:00:00Z"
             } else {
-                "a time as in the table"
+                "a time in the table's format"
             };
             format!(
-                "`{}` is not a time of this recording: write {dates}, \
-                 or a duration since the first line such as 6h",
+                "`{}` is not a valid time for this recording: use {expected}, \
+                 or a duration since the first line, such as 6h",
                 excerpt(text)
             )
         };
-        let Some(written) = self.numeric_format.parse_date(text) else {
+        let Some(parsed) = self.numeric_format.parse_date(text) else {
             let read = self.read(text, None).filter(|(_, origin)| *origin == self.origin);
-            return read.map(|(seconds, _)| seconds).with_context(wrong);
+            return read.map(|(seconds, _)| seconds).with_context(error_message);
         };
         let readings = self.order.map_or(vec![Order::DayMonthYear, Order::MonthDayYear], |order| vec![order]);
-        let mut readings: Vec<_> = readings.into_iter().filter_map(|order| written.seconds(order)).collect();
+        let mut readings: Vec<_> = readings.into_iter().filter_map(|order| parsed.seconds(order)).collect();
         readings.dedup();
-        let [seconds] = readings[..] else { bail!(wrong()) };
+        let [seconds] = readings[..] else { bail!(error_message()) };
         // A time without a UTC offset uses the offset of the table's rows at that time.
         let offset = |near: f64| {
-            let before = self.offsets.iter().filter(|(since, offset)| since + offset <= near);
-            let found = before.max_by(|one, other| one.0.total_cmp(&other.0)).or(self.offsets.first());
-            found.filter(|_| written.offset.is_none()).map_or(0.0, |(_, offset)| *offset)
+            let earlier = self.offset_changes.iter().filter(|change| change.time + change.utc_offset <= near);
+            let latest = earlier.max_by(|one, other| one.time.total_cmp(&other.time));
+            let in_effect = latest.or(self.offset_changes.first());
+            in_effect.filter(|_| parsed.offset.is_none()).map_or(0.0, |change| change.utc_offset)
         };
-        match (written.date, self.origin) {
+        match (parsed.date, self.origin) {
             (Some(_), Origin::Epoch) => Ok(seconds - offset(seconds)),
-            (None, Origin::Midnight) if written.clock >= DAY => Ok(seconds - offset(seconds)),
+            (None, Origin::Midnight) if parsed.clock >= DAY => Ok(seconds - offset(seconds)),
             (None, Origin::Epoch | Origin::Midnight) => {
                 Ok(earliest + (seconds - offset(earliest) - earliest).rem_euclid(DAY))
             }
-            _ => bail!(wrong()),
+            _ => bail!(error_message()),
         }
     }
 
-    /// Converts a time of this column to a timestamp. `first` is the time of the earliest row. A recording
-    /// without dates starts on a Monday.
-    pub(super) fn to_timestamp(&self, seconds: f64, first: f64) -> Timestamp {
+    /// Converts a row's time in seconds to a timestamp. A recording without dates is assumed to start on a
+    /// Monday.
+    pub(super) fn to_timestamp(&self, seconds: f64, first_row_time: f64) -> Timestamp {
         let monday = MONDAY.as_duration().as_secs_f64();
         let seconds = match self.origin {
             // Some tools format durations as dates in 1970 or 1900.
-            Origin::Epoch if first >= YEAR => seconds,
+            Origin::Epoch if first_row_time >= YEAR => seconds,
             Origin::Midnight => monday + seconds,
-            Origin::Epoch | Origin::Relative => monday + seconds - first,
+            Origin::Epoch | Origin::Relative => monday + seconds - first_row_time,
         };
         Timestamp::from_second(seconds as i64).unwrap_or(Timestamp::MAX)
     }
 
-    /// Formats a time of this column for a message. `first` is the time of the earliest row.
-    pub(super) fn format_time(&self, seconds: f64, first: f64) -> String {
+    /// Formats a row's time for display: as a timestamp, a time of day, or a duration since the first row.
+    pub(super) fn format_time(&self, seconds: f64, first_row_time: f64) -> String {
         match self.origin {
-            Origin::Epoch => self.to_timestamp(seconds, first).to_string(),
-            Origin::Midnight => self.to_timestamp(seconds, first).strftime("%H:%M:%S").to_string(),
-            Origin::Relative => format_duration(seconds - first),
+            Origin::Epoch => self.to_timestamp(seconds, first_row_time).to_string(),
+            Origin::Midnight => self.to_timestamp(seconds, first_row_time).strftime("%H:%M:%S").to_string(),
+            Origin::Relative => format_duration(seconds - first_row_time),
         }
     }
 

@@ -9,7 +9,7 @@ use super::super::{
     table::Table,
 };
 
-/// One candidate interpretation of a column's dates, using a particular field order.
+/// The times that result from reading a column's dates in one particular order of day, month and year.
 struct Reading {
     order: Order,
     seconds: Vec<f64>,
@@ -21,55 +21,58 @@ struct Reading {
 pub(super) fn infer_order(
     table: &Table<'_>,
     column: usize,
-    written: &[Option<ParsedTime>],
+    parsed: &[Option<ParsedTime>],
     notes: &mut Vec<String>,
 ) -> Result<Option<Order>> {
-    let open = table.rows.iter().zip(written).find_map(|(row, written)| match (*written)?.date? {
-        Date::Ambiguous { mark, .. } => Some((row, mark)),
+    let first_ambiguous = table.rows.iter().zip(parsed).find_map(|(row, parsed)| match (*parsed)?.date? {
+        Date::Ambiguous { separator, .. } => Some((row, separator)),
         Date::Known(_) => None,
     });
-    let Some((row, mark)) = open else { return Ok(None) };
+    let Some((row, separator)) = first_ambiguous else { return Ok(None) };
     if let Some(order) = order_from_heading(table.heading(column)) {
         return Ok(Some(order));
     }
     let orders = [Order::YearMonthDay, Order::MonthDayYear, Order::DayMonthYear];
-    let seconds = |order| written.iter().flatten().map_while(move |written| written.seconds(order));
-    let count = written.iter().flatten().count();
+    let seconds = |order| parsed.iter().flatten().map_while(move |parsed| parsed.seconds(order));
+    let count = parsed.iter().flatten().count();
     let reading = |order| {
         let seconds: Vec<_> = seconds(order).collect();
-        let length = seconds.windows(2).map(|pair| (pair[1] - pair[0]).abs()).sum();
-        (seconds.len() == count).then_some(Reading { order, seconds, total_distance: length })
+        let total_distance = seconds.windows(2).map(|pair| (pair[1] - pair[0]).abs()).sum();
+        (seconds.len() == count).then_some(Reading { order, seconds, total_distance })
     };
     let mut readings: Vec<_> = orders.into_iter().filter_map(reading).collect();
     readings.sort_by(|one, other| one.total_distance.total_cmp(&other.total_distance));
     // By convention, dotted dates start with the day and a two-digit year comes last. Other orders are
     // considered only if the conventional one spreads the dates further apart, or, with dashes, about as far.
-    let is_usual = |reading: &Reading| match reading.order {
+    let is_conventional = |reading: &Reading| match reading.order {
         Order::DayMonthYear => true,
-        Order::MonthDayYear => mark != '.',
+        Order::MonthDayYear => separator != '.',
         Order::YearMonthDay => false,
     };
-    if let Some(usual) =
-        readings.iter().find(|reading| is_usual(reading)).map(|reading| reading.total_distance)
-    {
-        let is_rival = |reading: &Reading| {
-            mark == '-' && reading.total_distance <= usual + DAY || reading.total_distance + DAY < usual
+    let best_conventional = readings.iter().find(|reading| is_conventional(reading));
+    if let Some(conventional_distance) = best_conventional.map(|reading| reading.total_distance) {
+        let is_competitive = |reading: &Reading| {
+            let is_about_as_close = reading.total_distance <= conventional_distance + DAY;
+            let is_clearly_closer = reading.total_distance + DAY < conventional_distance;
+            (separator == '-' && is_about_as_close) || is_clearly_closer
         };
-        readings.retain(|reading| is_usual(reading) || is_rival(reading));
+        readings.retain(|reading| is_conventional(reading) || is_competitive(reading));
     }
     readings.dedup_by(|one, other| one.seconds == other.seconds);
 
+    // A recording with several lines a day does not skip a month at midnight.
+    let is_clear_winner = |best: &Reading, next: &Reading| {
+        let is_clearly_closer = best.total_distance + DAY < next.total_distance;
+        let has_several_rows_per_day = best.total_distance < DAY * (count - 1) as f64;
+        is_clearly_closer && has_several_rows_per_day
+    };
     let example = excerpt(row.cell(column));
     match &readings[..] {
         // No order fits all rows. Use the order that fits longest, so that the error points to the invalid
         // row.
         [] => Ok(orders.into_iter().max_by_key(|order| seconds(*order).count())),
         [only] => Ok(Some(only.order)),
-        // A recording with several lines a day does not skip a month at midnight.
-        [best, next, ..]
-            if best.total_distance + DAY < next.total_distance
-                && best.total_distance < DAY * (count - 1) as f64 =>
-        {
+        [best, next, ..] if is_clear_winner(best, next) => {
             let first = match best.order {
                 Order::DayMonthYear => "day",
                 Order::MonthDayYear => "month",
@@ -79,23 +82,25 @@ pub(super) fn infer_order(
             Ok(Some(best.order))
         }
         _ => bail!(
-            "line {}: the order of day and month in `{example}` is unclear: write dates as 2026-01-31, or call the \
-             column `date (dd/mm/yyyy)` or `date (mm/dd/yyyy)` in the first line",
+            "line {}: the order of day and month in `{example}` is ambiguous: write dates as 2026-01-31, or change \
+             the column heading to `date (dd/mm/yyyy)` or `date (mm/dd/yyyy)`",
             row.number
         ),
     }
 }
 
-/// Returns the date order that the heading specifies, as in `dd/mm/yyyy`. Windows Performance Monitor
-/// (`PDH-CSV`) writes the month first in every locale.
+/// Returns the date order that a column heading specifies, as in `dd/mm/yyyy`.
+///
+/// The heading `PDH-CSV` implies month first, because Windows Performance Monitor uses that order in every
+/// locale.
 fn order_from_heading(heading: &str) -> Option<Order> {
     let letters: String = heading.to_lowercase().chars().filter(|char| char.is_alphabetic()).collect();
-    let signs = [
+    let patterns = [
         ("yymmdd", Order::YearMonthDay),
         ("ddmm", Order::DayMonthYear),
         ("mmdd", Order::MonthDayYear),
         ("pdhcsv", Order::MonthDayYear),
         ("pdhtsv", Order::MonthDayYear),
     ];
-    signs.into_iter().find(|(sign, _)| letters.contains(sign)).map(|(_, order)| order)
+    patterns.into_iter().find(|(pattern, _)| letters.contains(pattern)).map(|(_, order)| order)
 }

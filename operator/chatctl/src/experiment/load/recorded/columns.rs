@@ -296,7 +296,7 @@ fn find_later_time_column(columns: &[Column<'_>], clients_column: Option<usize>)
         let is_evenly_spaced =
             column.numbers.windows(3).all(|three| three[1] - three[0] == three[2] - three[1]);
         let has_other_heading = !column.heading.is_empty() && !headings::is_clients(column.heading);
-        // In `0,100,5` and `1,200,7` without headings, it is ambiguous whether the first number is a row index.
+        // In `0,100,5` and `1,200,7` without headings, it is ambiguous whether column 1 is a row index.
         let is_unambiguous = !first.is_index() || (is_evenly_spaced && has_other_heading);
         column.is_epoch() || (column.is_sorted() && is_unambiguous)
     };

@@ -89,7 +89,7 @@ impl<'a> Table<'a> {
         let mut titles: Vec<_> = rows.drain(..body_start).collect();
         let [first, _, ..] = &rows[..] else { return Err(too_few_rows_error()) };
         let width = first.cells.len();
-        // In a two-column table, a header with a single word is also accepted if whitespace separates the cells.
+        // A whitespace-separated table with two columns may have a single heading.
         let allows_single_heading = separator == WHITESPACE && width == 2;
         let heading = titles.pop_if(|row| row.cells.len() > 1 || allows_single_heading).or_else(|| {
             // NumPy and gnuplot write the headings in a comment.

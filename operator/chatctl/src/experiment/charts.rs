@@ -5,7 +5,7 @@ mod trade_off;
 
 use super::{pareto::ParetoFront, results::Results};
 
-/// Prefix of every generated SVG document. It also identifies old chart files for deletion.
+/// Opening text of every generated SVG file. It is used to recognize and delete outdated chart files.
 pub(crate) const SVG_PREFIX: &str = "<svg class=\"chatctl\" xmlns=\"http://www.w3.org/2000/svg\"";
 
 const INFALLIBLE_WRITE: &str = "writing to a String cannot fail";
@@ -19,26 +19,38 @@ pub(crate) struct Chart {
     pub(crate) svg: String,
 }
 
-/// Returns the chart of cost against client waiting time, or `None` if there are fewer than two arms.
+/// Renders the scatter plot of cost against client waiting time. Returns `None` if the experiment has fewer
+/// than two arms to compare.
 pub(crate) fn pareto_chart(front: &ParetoFront<'_>) -> Option<Chart> {
     (front.points.len() > 1).then(|| Chart { file: "front.svg".to_owned(), svg: trade_off::chart(front) })
 }
 
-/// Returns the name of each highlighted arm with the time-series charts of its first run.
-pub(crate) fn arm_charts<'a>(results: &Results, front: &ParetoFront<'a>) -> Vec<(&'a str, Vec<Chart>)> {
+/// The time-series charts of one experiment arm.
+pub(crate) struct ArmCharts<'a> {
+    pub(crate) arm_name: &'a str,
+    pub(crate) charts: Vec<Chart>,
+}
+
+/// Renders time-series charts for the first run of each experiment arm that is selected for display.
+pub(crate) fn arm_charts<'a>(results: &Results, front: &ParetoFront<'a>) -> Vec<ArmCharts<'a>> {
     let runs: Vec<_> = front.highlighted().into_iter().map(|point| point.runs.all[0]).collect();
     let scale = time_series::Scale::for_runs(results, &runs);
-    let of_run = |(number, run): (usize, &'a super::results::Run)| {
+    let render_run = |(number, run): (usize, &'a super::results::Run)| {
         let words = run.arm.split(|char: char| !char.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
         let mut name = words.collect::<Vec<_>>().join("-");
         name.truncate(80);
-        let delays = (!results.is_simulated()).then(|| ("delays", time_series::delays(run, &scale)));
-        let charts =
-            [("nodes", time_series::nodes(run, &scale)), ("clients", time_series::clients(run, &scale))];
+        let latency = (!results.is_simulated()).then(|| ("delays", time_series::latency_chart(run, &scale)));
+        let charts = [
+            ("nodes", time_series::nodes_chart(run, &scale)),
+            ("clients", time_series::clients_chart(run, &scale)),
+        ];
         let chart = |(kind, svg)| Chart { file: format!("{number:02}-{name}-{kind}.svg"), svg };
-        (run.arm.as_str(), charts.into_iter().chain(delays).map(chart).collect())
+        ArmCharts {
+            arm_name: run.arm.as_str(),
+            charts: charts.into_iter().chain(latency).map(chart).collect(),
+        }
     };
-    (1..).zip(runs).map(of_run).collect()
+    (1..).zip(runs).map(render_run).collect()
 }
 
 fn svg(label: &str, height: f64, content: &str) -> String {

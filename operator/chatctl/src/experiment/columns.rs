@@ -4,14 +4,16 @@ use elasticity::{metrics::Summary, statistics};
 
 use super::results::{ArmRuns, Results, Run};
 
-/// Maximum percentage of a run in which the SLO may be missed despite sufficient nodes. Above it, the
-/// configured node capacity is too high, so the required node count is unknown.
+/// Maximum percentage of time in which a run may miss the SLO while it has enough nodes.
+///
+/// A higher percentage shows that the configured capacity per node is unrealistic.
 const MAX_MISSED_PERCENT: f64 = 10.0;
 
 /// Legend that explains the symbols used in the metric formulas.
-pub(crate) const FORMULA_LEGEND: &str = "Each sum is over the samples of a run, a second Δt apart; T is its length. In a sample, c \
-    clients want to chat, k are connected, s nodes serve and r run. They need d = ⌈c / maxConnections⌉ nodes. [x] is 1 \
-    if x holds, otherwise 0.";
+pub(crate) const FORMULA_LEGEND: &str = "Sums are over the samples of a run. Δt is the sampling interval (one second), and T is \
+    the duration of the run. In each sample, c is the number of clients, k the number of connected clients, s the number \
+    of serving nodes, and r the number of running nodes. The demand is d = ⌈c / maxConnections⌉ nodes. [x] is 1 if x is \
+    true, and 0 otherwise.";
 
 const SOURCE_PROJECT: &str = "this project";
 const SOURCE_SPEC: &str = "SPEC Research Group's elasticity metrics (Herbst et al.)";
@@ -25,17 +27,22 @@ pub(crate) struct Column {
     pub(crate) formula: &'static str,
     pub(crate) source: &'static str,
     pub(crate) value: fn(&Summary) -> Option<f64>,
-    /// Number of decimal places and unit suffix used to display a value.
-    format: (usize, &'static str),
+    format: ValueFormat,
     category: MetricCategory,
     /// Whether the column is included in compact tables, such as the terminal summary.
     pub(crate) is_important: bool,
 }
 
+/// Display format of a metric's values.
+struct ValueFormat {
+    decimals: usize,
+    suffix: &'static str,
+}
+
 /// The category of a metric, which determines when the metric is available.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum MetricCategory {
-    Room,
+    General,
     /// Compares the number of serving nodes with the number that the load requires.
     Provisioning,
     /// Measures message delivery, and is therefore unavailable in simulations.
@@ -45,179 +52,179 @@ enum MetricCategory {
 pub(crate) const WAITING: Column = Column {
     heading: "waiting",
     key: "waitingPercent",
-    meaning: "Part of their time that clients spent without a connection",
+    meaning: "Share of total client time spent waiting for a connection",
     formula: "100 · Σ (c − k) Δt / Σ c Δt",
     source: SOURCE_PROJECT,
-    value: |of| Some(of.waiting_percent),
-    format: (1, "%"),
-    category: MetricCategory::Room,
+    value: |summary| Some(summary.waiting_percent),
+    format: ValueFormat { decimals: 1, suffix: "%" },
+    category: MetricCategory::General,
     is_important: true,
 };
 
 const SLO_MISSED: Column = Column {
     heading: "SLO missed",
     key: "slo.missedPercent",
-    meaning: "Part of the time in which messages were too slow, or more than 1 of 100 clients had no connection",
+    meaning: "Share of time in which the p99 latency exceeded the SLO, or more than 1% of the clients were not connected",
     formula: "100 / T · Σ [p99 > limit or c − k > c / 100] Δt",
     source: SOURCE_PROJECT,
-    value: |of| Some(of.slo?.missed_percent),
-    format: (1, "%"),
-    category: MetricCategory::Room,
+    value: |summary| Some(summary.slo?.missed_percent),
+    format: ValueFormat { decimals: 1, suffix: "%" },
+    category: MetricCategory::General,
     is_important: true,
 };
 
 const MAX_CLIENTS_WITHIN_SLO: Column = Column {
-    heading: "kept with",
+    heading: "capacity within SLO",
     key: "slo.keptWith",
-    meaning: "Most clients of one node while the objective was kept",
-    formula: "the largest number of connections of a node in a sample that kept it",
+    meaning: "Highest number of clients on one node while the SLO was met",
+    formula: "maximum connections per node, over the samples that met the SLO",
     source: SOURCE_PROJECT,
-    value: |of| Some(of.slo?.kept_with.into()),
-    format: (0, ""),
-    category: MetricCategory::Room,
+    value: |summary| Some(summary.slo?.kept_with.into()),
+    format: ValueFormat { decimals: 0, suffix: "" },
+    category: MetricCategory::General,
     is_important: false,
 };
 
 const UNDER_PROVISIONED: Column = Column {
-    heading: "too few nodes",
+    heading: "under-provisioned",
     key: "underPercent",
-    meaning: "Part of the time with fewer nodes than the clients needed",
+    meaning: "Under-provisioning timeshare: the share of time with fewer serving nodes than the demand",
     formula: "τU = 100 / T · Σ [s < d] Δt",
     source: SOURCE_SPEC,
-    value: |of| Some(of.under_percent),
-    format: (0, "%"),
+    value: |summary| Some(summary.under_percent),
+    format: ValueFormat { decimals: 0, suffix: "%" },
     category: MetricCategory::Provisioning,
     is_important: true,
 };
 
 const LONGEST_UNDER_PROVISIONED: Column = Column {
-    heading: "for at most",
+    heading: "longest shortfall",
     key: "longestUnderSeconds",
-    meaning: "Longest time without enough nodes",
-    formula: "the longest stretch with s < d",
+    meaning: "Longest continuous period of under-provisioning",
+    formula: "longest period with s < d",
     source: SOURCE_PROJECT,
-    value: |of| Some(of.longest_under_seconds),
-    format: (0, " s"),
+    value: |summary| Some(summary.longest_under_seconds),
+    format: ValueFormat { decimals: 0, suffix: " s" },
     category: MetricCategory::Provisioning,
     is_important: true,
 };
 
 const MISSING: Column = Column {
-    heading: "missing nodes",
+    heading: "node shortfall",
     key: "missingPercent",
-    meaning: "Nodes too few, as a part of the needed ones",
+    meaning: "Under-provisioning accuracy: the mean shortfall of nodes, relative to the demand",
     formula: "θU = 100 / T · Σ max(d − s, 0) / max(d, 1) · Δt",
     source: SOURCE_SPEC,
-    value: |of| Some(of.missing_percent),
-    format: (0, "%"),
+    value: |summary| Some(summary.missing_percent),
+    format: ValueFormat { decimals: 0, suffix: "%" },
     category: MetricCategory::Provisioning,
     is_important: false,
 };
 
 const OVER_PROVISIONED: Column = Column {
-    heading: "too many nodes",
+    heading: "over-provisioned",
     key: "overPercent",
-    meaning: "Part of the time with more nodes than the clients needed",
+    meaning: "Over-provisioning timeshare: the share of time with more serving nodes than the demand",
     formula: "τO = 100 / T · Σ [s > d] Δt",
     source: SOURCE_SPEC,
-    value: |of| Some(of.over_percent),
-    format: (0, "%"),
+    value: |summary| Some(summary.over_percent),
+    format: ValueFormat { decimals: 0, suffix: "%" },
     category: MetricCategory::Provisioning,
     is_important: true,
 };
 
 const EXCESS: Column = Column {
-    heading: "excess nodes",
+    heading: "node surplus",
     key: "excessPercent",
-    meaning: "Nodes too many, as a part of the needed ones",
+    meaning: "Over-provisioning accuracy: the mean surplus of nodes, relative to the demand",
     formula: "θO = 100 / T · Σ max(s − d, 0) / max(d, 1) · Δt",
     source: SOURCE_SPEC,
-    value: |of| of.excess_percent,
-    format: (0, "%"),
+    value: |summary| summary.excess_percent,
+    format: ValueFormat { decimals: 0, suffix: "%" },
     category: MetricCategory::Provisioning,
     is_important: false,
 };
 
 const SPARE: Column = Column {
-    heading: "spare nodes",
+    heading: "headroom",
     key: "sparePercent",
-    meaning: "Nodes too many, as a part of the serving ones",
+    meaning: "Mean surplus of nodes, relative to the number of serving nodes",
     formula: "100 / T · Σ max(s − d, 0) / max(s, 1) · Δt",
     source: SOURCE_PROJECT,
-    value: |of| Some(of.spare_percent),
-    format: (0, "%"),
+    value: |summary| Some(summary.spare_percent),
+    format: ValueFormat { decimals: 0, suffix: "%" },
     category: MetricCategory::Provisioning,
     is_important: false,
 };
 
 const LONGEST_IMBALANCE: Column = Column {
-    heading: "uneven",
+    heading: "longest imbalance",
     key: "longestUnevenSeconds",
-    meaning: "Longest time in which the nodes had clearly different numbers of clients",
-    formula: "the longest stretch with (Σ x)² / (s · Σ x²) < 0.95, for the connections x of each serving node",
-    source: "the fairness index of Jain, Chiu and Hawe",
-    value: |of| Some(of.longest_uneven_seconds),
-    format: (0, " s"),
-    category: MetricCategory::Room,
+    meaning: "Longest continuous period of load imbalance between the serving nodes",
+    formula: "longest period with (Σ x)² / (s · Σ x²) < 0.95, where x is the connection count of each serving node",
+    source: "Jain's fairness index (Jain, Chiu and Hawe)",
+    value: |summary| Some(summary.longest_uneven_seconds),
+    format: ValueFormat { decimals: 0, suffix: " s" },
+    category: MetricCategory::General,
     is_important: false,
 };
 
 pub(crate) const COST: Column = Column {
     heading: "node minutes",
     key: "nodeMinutes",
-    meaning: "What the room cost, also while nodes started and stopped",
+    meaning: "Cost of the room: the total running time of its nodes, including startup and shutdown",
     formula: "Σ r Δt / 60",
     source: SOURCE_PROJECT,
-    value: |of| Some(of.node_minutes),
-    format: (1, ""),
-    category: MetricCategory::Room,
+    value: |summary| Some(summary.node_minutes),
+    format: ValueFormat { decimals: 1, suffix: "" },
+    category: MetricCategory::General,
     is_important: true,
 };
 
 pub(crate) const COST_MULTIPLE: Column = Column {
-    heading: "× hindsight",
+    heading: "cost / ideal",
     key: "costMultiple",
-    meaning: "The cost as a multiple of that of an autoscaler that knows the future",
-    formula: "Σ r Δt / Σ h Δt, where h is the largest d from now until a node that starts now serves, and at least the smallest size of the room",
+    meaning: "Cost divided by the cost of an ideal (hindsight) autoscaler that knows the future load",
+    formula: "Σ r Δt / Σ h Δt, where h is the maximum of d over a look-ahead of one node startup time, but at least the room's minimum size",
     source: SOURCE_PROJECT,
-    value: |of| of.cost_multiple,
-    format: (2, ""),
+    value: |summary| summary.cost_multiple,
+    format: ValueFormat { decimals: 2, suffix: "" },
     category: MetricCategory::Provisioning,
     is_important: true,
 };
 
 const ACTIONS: Column = Column {
-    heading: "scalings",
+    heading: "scaling actions",
     key: "scalingActions",
-    meaning: "How often the room was given another size",
-    formula: "Σ [replicas differs from the sample before]",
+    meaning: "Number of changes to the desired replica count",
+    formula: "Σ [the replica count differs from the previous sample]",
     source: SOURCE_PROJECT,
-    value: |of| of.scaling_actions.map(f64::from),
-    format: (0, ""),
-    category: MetricCategory::Room,
+    value: |summary| summary.scaling_actions.map(f64::from),
+    format: ValueFormat { decimals: 0, suffix: "" },
+    category: MetricCategory::General,
     is_important: false,
 };
 
 pub(crate) const RECONNECTS: Column = Column {
     heading: "reconnects",
     key: "reconnectsPerClientHour",
-    meaning: "How often each client had to connect again per hour: because it was moved, or by a fault",
-    formula: "3600 · ended connections / Σ c Δt",
+    meaning: "Reconnects per client and hour, caused by moving clients between nodes or by faults",
+    formula: "3600 · disconnects / Σ c Δt",
     source: SOURCE_PROJECT,
-    value: |of| Some(of.reconnects_per_client_hour),
-    format: (1, "/h"),
-    category: MetricCategory::Room,
+    value: |summary| Some(summary.reconnects_per_client_hour),
+    format: ValueFormat { decimals: 1, suffix: "/h" },
+    category: MetricCategory::General,
     is_important: true,
 };
 
 const P99: Column = Column {
-    heading: "p99",
+    heading: "p99 latency",
     key: "p99Ms",
-    meaning: "99 of 100 messages were acknowledged within this time",
-    formula: "the median, over the samples with messages, of each one's 99th percentile",
+    meaning: "99th percentile of the time from sending a message to its acknowledgement",
+    formula: "median of the per-sample 99th percentiles, over the samples that contain messages",
     source: SOURCE_PROJECT,
-    value: |of| Some(of.p99_ms),
-    format: (1, " ms"),
+    value: |summary| Some(summary.p99_ms),
+    format: ValueFormat { decimals: 1, suffix: " ms" },
     category: MetricCategory::Messages,
     is_important: true,
 };
@@ -245,19 +252,21 @@ pub(crate) const LOST_MESSAGES_HEADING: &str = "lost messages";
 impl Column {
     /// Returns the columns for which at least one run has a value.
     pub(crate) fn available(results: &Results) -> impl Iterator<Item = &'static Self> {
-        let is_there = |column: &&Self| results.runs.iter().any(|run| (column.value)(&run.summary).is_some());
-        COLUMNS.into_iter().filter(is_there)
+        let has_value =
+            |column: &&Self| results.runs.iter().any(|run| (column.value)(&run.summary).is_some());
+        COLUMNS.into_iter().filter(has_value)
     }
 
+    /// Returns whether simulations can compute this metric.
     pub(crate) fn is_simulated(&self) -> bool {
         self.category != MetricCategory::Messages
     }
 
-    /// Returns this metric's value for `run`, or `None` if it was not measured or is not meaningful for the
-    /// run.
+    /// Returns the value of this metric for `run`, or `None` if the metric was not measured or is not valid
+    /// for that run.
     pub(crate) fn value_for(&self, results: &Results, run: &Run) -> Option<f64> {
         let is_known = match self.category {
-            MetricCategory::Room => true,
+            MetricCategory::General => true,
             MetricCategory::Provisioning => !is_capacity_overstated(run),
             MetricCategory::Messages => !results.is_simulated(),
         };
@@ -277,17 +286,18 @@ impl Column {
     }
 
     pub(crate) fn format_value(&self, value: f64) -> String {
-        // Good arms differ by only 0.01% in waiting time, so show more digits for small values.
+        // Well-tuned autoscalers differ by only 0.01% in waiting time, so show more digits for small values.
         let is_small = self.key == WAITING.key && value != 0.0 && value.abs() < 1.0;
-        format!("{value:.*}{}", if is_small { 3 } else { self.format.0 }, self.format.1)
+        format!("{value:.*}{}", if is_small { 3 } else { self.format.decimals }, self.format.suffix)
     }
 
     pub(crate) fn format_signed(&self, value: f64) -> String {
         let text = self.format_value(value.abs());
-        let is_visible = text.contains(|digit| ('1'..='9').contains(&digit));
-        format!("{}{text}", if value < 0.0 && is_visible { "−" } else { "+" })
+        let is_nonzero = text.contains(|digit| ('1'..='9').contains(&digit));
+        format!("{}{text}", if value < 0.0 && is_nonzero { "−" } else { "+" })
     }
 
+    /// Formats the median of this metric over `runs`, or a dash if the median is unknown.
     pub(crate) fn cell(&self, results: &Results, runs: &ArmRuns<'_>) -> String {
         self.median(results, runs).map_or_else(|| "–".to_owned(), |median| self.format_value(median))
     }
@@ -295,28 +305,30 @@ impl Column {
     /// Formats the confidence interval of the median. Returns `None` if there is no interval or its bounds
     /// are equal.
     pub(crate) fn format_interval(&self, results: &Results, runs: &ArmRuns<'_>) -> Option<String> {
-        let (least, most) = statistics::median_confidence_interval(&self.sorted_values(results, runs))?;
-        (least < most).then(|| format!("{} – {}", self.format_value(least), self.format_value(most)))
+        let (lower, upper) = statistics::median_confidence_interval(&self.sorted_values(results, runs))?;
+        (lower < upper).then(|| format!("{} – {}", self.format_value(lower), self.format_value(upper)))
     }
 
-    /// Returns the mean difference of `runs` minus `base` with its confidence interval, pairing runs that
-    /// used the same seed.
+    /// Returns the mean difference in this metric between `runs` and `base`, with its confidence interval.
+    ///
+    /// Runs are paired by repeat number, so both runs of a pair have the same random seed. Returns `None` if
+    /// there are too few pairs.
     pub(crate) fn paired_difference(
         &self,
         results: &Results,
         base: &ArmRuns<'_>,
         runs: &ArmRuns<'_>,
     ) -> Option<statistics::Difference> {
-        let within_pair = |run: &&Run| {
+        let pair_difference = |run: &&Run| {
             let partner = base.all.iter().find(|other| other.repeat == run.repeat)?;
             Some(self.value_for(results, run)? - self.value_for(results, partner)?)
         };
-        let differences: Vec<f64> = runs.all.iter().filter_map(within_pair).collect();
+        let differences: Vec<f64> = runs.all.iter().filter_map(pair_difference).collect();
         statistics::Difference::paired(&differences)
     }
 
-    /// Formats the paired difference of `runs` minus `base`. An asterisk marks a statistically significant
-    /// difference.
+    /// Formats the mean difference in this metric between `runs` and `base`, with its confidence interval. An
+    /// asterisk marks a statistically significant difference.
     pub(crate) fn format_difference(
         &self,
         results: &Results,
@@ -326,16 +338,17 @@ impl Column {
         self.paired_difference(results, base, runs).map_or_else(
             || "–".to_owned(),
             |difference| {
-                let [mean, least, most] = [difference.mean, difference.lower, difference.upper]
+                let [mean, lower, upper] = [difference.mean, difference.lower, difference.upper]
                     .map(|value| self.format_signed(value));
-                format!("{mean} ({least} to {most}){}", if difference.is_significant() { " *" } else { "" })
+                format!("{mean} ({lower} to {upper}){}", if difference.is_significant() { " *" } else { "" })
             },
         )
     }
 }
 
-/// Returns whether the run often missed the SLO despite having enough nodes. This shows that a node cannot
-/// serve as many clients as it accepts.
+/// Returns whether the configured capacity per node was too high in `run`.
+///
+/// That is the case if the run often missed the SLO although it had enough nodes.
 pub(crate) fn is_capacity_overstated(run: &Run) -> bool {
     run.summary.slo.is_some_and(|slo| slo.missed_with_enough_nodes_percent > MAX_MISSED_PERCENT)
 }

@@ -5,9 +5,9 @@ use std::{fs, path::Path};
 
 use released::data;
 
-use super::{file::parse, report, results::Results, simulation::tests::simulated};
+use super::{file::parse, pareto::ParetoFront, report, results::Results, simulation::tests::simulated};
 
-/// A manifest that covers the fields that the example experiments do not use.
+/// An experiment manifest that sets the fields not covered by the examples in `manifests/experiments`.
 const OTHER_FIELDS: &str = "\
 apiVersion: chatroom.dev/v1alpha1
 kind: ChatExperiment
@@ -56,12 +56,13 @@ fn results_of_every_release_are_still_read_and_written() {
     let mut results = simulated(&parse(OTHER_FIELDS, Path::new(".")).unwrap());
     results.cores = 2;
     results.runs[0].samples.truncate(1);
-    let today = serde_json::to_string_pretty(&results).unwrap() + "\n";
-    released::check("experiment-results.json", &today, |released, today| {
+    let current = serde_json::to_string_pretty(&results).unwrap() + "\n";
+    released::check("experiment-results.json", &current, |released, current| {
         match serde_json::from_str::<Results>(released) {
             Ok(results) => {
-                assert!(report::html(&results).contains("HPA"), "the report names the arms");
-                let values = [released, today].map(|text| serde_json::from_str(text).unwrap());
+                let html = report::html(&results, &ParetoFront::from_results(&results));
+                assert!(html.contains("HPA"), "the report must list the arms");
+                let values = [released, current].map(|text| serde_json::from_str(text).unwrap());
                 data::missing_keys(&values[0], &values[1])
             }
             Err(error) => vec![format!("cannot be read: {error}")],

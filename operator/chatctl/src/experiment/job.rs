@@ -34,6 +34,7 @@ use super::{
     environment::Environment,
     file::Experiment,
     limits, output,
+    pareto::ParetoFront,
     results::{self, Results},
     run_all,
     scaling::Trial,
@@ -42,7 +43,7 @@ use super::{
 
 /// Minimum interval between progress updates to the ChatExperiment's status.
 const REPORT_INTERVAL: Duration = Duration::from_secs(3);
-/// Maximum size of the result files: the ConfigMap size limit, minus room for metadata.
+/// Maximum total size of the result files. It is the ConfigMap size limit minus an allowance for metadata.
 const MAX_RESULTS_BYTES: usize = 1_000_000;
 
 #[derive(Args)]
@@ -60,16 +61,17 @@ pub(crate) struct JobOptions {
     namespace: String,
 }
 
+/// The environment of an experiment that runs in a Kubernetes Job and creates a ChatRoom for each run.
 struct InCluster {
     client: Client,
     namespace: String,
     experiment: String,
     generation: i64,
-    /// Reference to the Job, which is set as the owner of the ChatRooms.
+    /// Owner reference to the Job. It is set on the ChatRooms that the experiment creates.
     job: OwnerReference,
-    /// Reference to the ChatExperiment, which is set as the owner of the results ConfigMap.
+    /// Owner reference to the ChatExperiment. It is set on the ConfigMap that stores the results.
     owner: OwnerReference,
-    /// Total number of runs (arms × repeats).
+    /// Total number of runs in the experiment: the number of arms times the number of repeats.
     total_runs: usize,
     state: Mutex<State>,
 }
@@ -86,11 +88,14 @@ struct State {
 pub(crate) async fn run(options: &JobOptions) -> Result<()> {
     let JobOptions { experiment: name, job, generation, namespace } = options;
     let client = Client::try_default().await?;
-    let found = Api::<ChatExperiment>::namespaced(client.clone(), namespace).get(name).await;
-    let found = found
+    let resource = Api::<ChatExperiment>::namespaced(client.clone(), namespace).get(name).await;
+    let resource = resource
         .map_err(simplify_kube_error)
         .with_context(|| format!("cannot read the ChatExperiment {name}"))?;
-    ensure!(found.metadata.generation == Some(*generation), "the ChatExperiment {name} was changed");
+    ensure!(
+        resource.metadata.generation == Some(*generation),
+        "the spec of ChatExperiment {name} has changed since this Job was created"
+    );
     let jobs = Api::<Job>::namespaced(client.clone(), namespace);
     let job = jobs
         .get(job)
@@ -103,38 +108,43 @@ pub(crate) async fn run(options: &JobOptions) -> Result<()> {
         experiment: name.clone(),
         generation: *generation,
         job: job.owner_ref(&()).context("the Job has no uid")?,
-        owner: found.owner_ref(&()).context("the ChatExperiment has no uid")?,
-        total_runs: found.spec.arms.len() * found.spec.repeats as usize,
+        owner: resource.owner_ref(&()).context("the ChatExperiment has no uid")?,
+        total_runs: resource.spec.arms.len() * resource.spec.repeats as usize,
         state: Mutex::default(),
     };
-    let ended = in_cluster.run(found).await;
-    let left = in_cluster.state().room.take();
-    if let Some(room) = left {
+    let outcome = in_cluster.run(resource).await;
+    let leftover_room = in_cluster.state().room.take();
+    if let Some(room) = leftover_room {
         cluster_room::delete(&in_cluster.client, namespace, &room).await?;
     }
-    let phase = match &ended {
+    let phase = match &outcome {
         Ok(message) => Phase::Complete(message.clone()),
         Err(error) => Phase::Failed(format!("{error:#}")),
     };
     in_cluster.update_status(phase).await.context("cannot write the status of the ChatExperiment")?;
-    ended.map(|message| println!("{message}"))
+    outcome.map(|message| println!("{message}"))
 }
 
 impl InCluster {
     /// Runs the experiment. Returns a status message that says which ConfigMap contains the report.
-    async fn run(&self, found: ChatExperiment) -> Result<String> {
-        let experiment = Experiment::from_spec(self.experiment.clone(), found.spec)?;
+    async fn run(&self, resource: ChatExperiment) -> Result<String> {
+        let experiment = Experiment::from_spec(self.experiment.clone(), resource.spec)?;
         limits::ensure_fits_cluster(&experiment)?;
         let mut results =
             Results::new(&experiment, results::sampling_intervals(&experiment, experiment.run_count()));
         let interrupted = run_all(&experiment, self, &mut results).await;
-        let place = format!("the report is in ConfigMap {}", names::experiment_results(&self.experiment));
-        let so_far = if results.runs.is_empty() { "there are no results".to_owned() } else { place.clone() };
-        let interrupted = interrupted.with_context(|| so_far.clone())?;
+        let report_location =
+            format!("the report is in ConfigMap {}", names::experiment_results(&self.experiment));
+        let partial_results =
+            if results.runs.is_empty() { "there are no results".to_owned() } else { report_location.clone() };
+        let interrupted = interrupted.with_context(|| partial_results.clone())?;
         println!("{}", table::summary(&results));
-        ensure!(!interrupted, "interrupted: {so_far}");
+        ensure!(!interrupted, "the experiment was interrupted; {partial_results}");
         let failure = results.failure().or_else(|| Some(thresholds::check(&results).err()?.to_string()));
-        failure.map_or(Ok(place.clone()), |failure| bail!("{failure}: {place}"))
+        if let Some(failure) = failure {
+            bail!("{failure}; {report_location}");
+        }
+        Ok(report_location)
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
@@ -142,8 +152,9 @@ impl InCluster {
         self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// Writes `phase` to the ChatExperiment's status, retrying on conflicts. Does nothing if the generation
-    /// has changed, because another Job then owns the status.
+    /// Writes `phase` to the ChatExperiment's status, retrying on conflicts.
+    ///
+    /// Does nothing if the ChatExperiment's generation has changed, because a newer Job then owns the status.
     async fn update_status(&self, phase: Phase) -> Result<()> {
         let progress = format!("{}/{}", self.state().completed_runs, self.total_runs);
         let experiments = Api::<ChatExperiment>::namespaced(self.client.clone(), &self.namespace);
@@ -213,14 +224,15 @@ impl Environment for InCluster {
     }
 }
 
-/// Builds a ConfigMap with a text summary and the gzipped result files. Downsamples the results until the
-/// files fit into `max_bytes`.
+/// Builds the ConfigMap that stores a text summary and the gzipped result files.
+///
+/// The results are downsampled until the files fit into `max_bytes`.
 fn config_map(results: &Results, owner: &OwnerReference, max_bytes: usize) -> Result<ConfigMap> {
     let mut results = results.clone();
     let mut files = compressed_files(&results)?;
     while files.values().map(|file| file.0.len() * 4 / 3).sum::<usize>() > max_bytes {
-        let more = results.downsample();
-        ensure!(more, "the results of so many runs do not fit into a ConfigMap: use fewer arms or repeats");
+        let was_downsampled = results.downsample();
+        ensure!(was_downsampled, "the results are too large for a ConfigMap: use fewer arms or repeats");
         files = compressed_files(&results)?;
     }
     Ok(ConfigMap {
@@ -242,7 +254,7 @@ fn compressed_files(results: &Results) -> Result<BTreeMap<String, ByteString>> {
         compressed.write_all(text.as_bytes())?;
         Ok((format!("{name}.gz"), ByteString(compressed.finish()?)))
     };
-    output::render_files(results)?.into_iter().map(compress).collect()
+    output::render_files(results, &ParetoFront::from_results(results))?.into_iter().map(compress).collect()
 }
 
 #[cfg(test)]
@@ -254,14 +266,18 @@ mod tests {
 
     #[test]
     fn results_of_long_experiments_fit_into_a_config_map() {
-        // Numbers that cannot be compressed well.
+        // Short random sessions produce samples that compress poorly.
         let load = "{start: 9000, stages: [{duration: 1h, target: 9000}], visits: {stay: 1s}}";
         let results = simulated(&experiment(1_000, load, "[{name: fixed, room: {replicas: [9, 10]}}]"));
         let owner = OwnerReference::default();
         let size = |max_bytes| {
             serde_json::to_string(&config_map(&results, &owner, max_bytes).unwrap()).unwrap().len()
         };
-        let whole = size(usize::MAX);
-        assert!((whole / 8..whole / 3).contains(&size(whole / 3)), "{} of {whole}", size(whole / 3));
+        let full_size = size(usize::MAX);
+        assert!(
+            (full_size / 8..full_size / 3).contains(&size(full_size / 3)),
+            "{} of {full_size}",
+            size(full_size / 3)
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Checks that an experiment is supported where it is to run: on one host, in a cluster or in a simulation.
+//! Checks that an experiment is supported by its environment: a single host, a cluster or a simulation.
 
 use anyhow::{Result, bail, ensure};
 
@@ -10,11 +10,12 @@ use super::{
 
 /// Maximum number of chat nodes in a room that runs on a single host.
 const MAX_NODES: u32 = 20;
-/// Maximum number of real clients that one process can run.
+/// Maximum number of IRC clients in an experiment that is not simulated. All clients run in one process.
 pub(crate) const MAX_CLIENTS: u32 = 20_000;
 
-/// ChatRoom fields that are allowed in experiments without a cluster. A trailing dot matches all nested
-/// fields. Fields that only configure pods are accepted but have no effect.
+/// Paths of the ChatRoom fields that an experiment may set when it runs without Kubernetes.
+///
+/// A trailing dot matches all nested fields. Fields that only configure pods are accepted but have no effect.
 const FIELDS_WITHOUT_CLUSTER: [&str; 15] = [
     "replicas",
     "autoscaling.",
@@ -34,20 +35,21 @@ const FIELDS_WITHOUT_CLUSTER: [&str; 15] = [
 ];
 
 pub(crate) fn ensure_no_cluster_needed(experiment: &Experiment) -> Result<()> {
-    let is_known = |field: &String| {
-        let known =
-            |known: &str| if known.ends_with('.') { field.starts_with(known) } else { field == known };
-        FIELDS_WITHOUT_CLUSTER.into_iter().any(known)
+    let is_supported = |field: &String| {
+        let is_match = |path: &str| if path.ends_with('.') { field.starts_with(path) } else { field == path };
+        FIELDS_WITHOUT_CLUSTER.into_iter().any(is_match)
     };
     for arm in &experiment.arms {
         let name = &arm.name;
-        if let Some(field) = arm.field_paths().into_iter().find(|field| !is_known(field)) {
+        if let Some(field) = arm.field_paths().into_iter().find(|field| !is_supported(field)) {
             bail!(
-                "arm {name:?}: room.{field} has no effect without a cluster: run it there with kubectl apply"
+                "arm {name:?}: room.{field} requires a Kubernetes cluster: remove the field, or run the experiment with `kubectl apply`"
             );
         }
         if matches!(&arm.scaler, Scaler::Hpa(hpa) if matches!(hpa.target, Target::CpuPercent(_))) {
-            bail!("arm {name:?}: hpa.cpuPercent needs a cluster: run it there with kubectl apply");
+            bail!(
+                "arm {name:?}: hpa.cpuPercent requires a Kubernetes cluster: run the experiment with `kubectl apply`"
+            );
         }
     }
     Ok(())
@@ -60,7 +62,7 @@ pub(crate) fn ensure_can_be_simulated(arm: &Arm) -> Result<()> {
     );
     ensure!(
         !needs_cpu,
-        "arm {:?}: the simulation has no CPU, so it cannot follow cpuPerNode and maxDelayMilliseconds",
+        "arm {:?}: cpuPerNode and maxDelayMilliseconds cannot be simulated, because the simulation does not model CPU usage: remove them, or use `chatctl experiment run`",
         arm.name
     );
     Ok(())
@@ -68,7 +70,10 @@ pub(crate) fn ensure_can_be_simulated(arm: &Arm) -> Result<()> {
 
 fn ensure_fits_process(experiment: &Experiment) -> Result<()> {
     let clients = experiment.load.curve.peak_clients();
-    ensure!(clients <= MAX_CLIENTS, "load: {clients} clients are too many: at most {MAX_CLIENTS}");
+    ensure!(
+        clients <= MAX_CLIENTS,
+        "spec.load: too many clients: the load peaks at {clients}, and the maximum is {MAX_CLIENTS}"
+    );
     Ok(())
 }
 
@@ -81,7 +86,7 @@ pub(crate) fn ensure_fits_host(experiment: &Experiment) -> Result<()> {
         };
         ensure!(
             nodes <= MAX_NODES,
-            "arm {:?}: {nodes} nodes are too many for one host: at most {MAX_NODES}",
+            "arm {:?}: too many nodes for one host: the room can have {nodes}, and the maximum is {MAX_NODES}",
             arm.name
         );
     }
@@ -92,11 +97,11 @@ pub(crate) fn ensure_fits_cluster(experiment: &Experiment) -> Result<()> {
     for Arm { name, scaler, start_time, .. } in &experiment.arms {
         ensure!(
             !matches!(scaler, Scaler::Program(_)),
-            "arm {name:?}: a cluster runs no program of an experiment: use `chatctl experiment run` or `simulate`"
+            "arm {name:?}: custom policies cannot run in a cluster: use `chatctl experiment run` or `chatctl experiment simulate`"
         );
         ensure!(
             start_time.is_none(),
-            "arm {name:?}: pods take their own time to start, so remove nodeStart for a cluster"
+            "arm {name:?}: nodeStart is not supported in a cluster, where pods have a real startup time: remove the field"
         );
     }
     ensure_fits_process(experiment)

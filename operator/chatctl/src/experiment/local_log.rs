@@ -17,8 +17,9 @@ use operator::api::Mode;
 
 use super::{admin::admin_request, local_node::LocalNode};
 
-/// Returns the log configuration for a room. For a stateless room, also starts a Valkey server and returns
-/// its process.
+/// Prepares the storage for a room's replicated log and returns its configuration.
+///
+/// For a stateless room, this starts a Valkey server and also returns the server's process.
 pub(super) fn start(
     mode: &Mode,
     directory: &Path,
@@ -41,29 +42,31 @@ pub(super) fn start(
     }
 }
 
-pub(super) async fn bootstrap(first: SocketAddr) -> Result<()> {
-    admin_request(first, |admin| {
+pub(super) async fn bootstrap(admin_address: SocketAddr) -> Result<()> {
+    admin_request(admin_address, |admin| {
         let member = wait_until("the first node reports its member ID", || admin.member())?;
         admin.bootstrap(&member).context("cannot bootstrap the room")
     })
     .await
 }
 
-/// Requests the removal of `node` from the Raft membership through the admin address `other`. Returns `true`
-/// once `node` is no longer a member.
-pub(super) async fn try_remove_member(node: &LocalNode, other: SocketAddr) -> Result<bool> {
+/// Asks the chat node at `peer_admin` to remove `node` from the Raft membership.
+///
+/// Returns `true` once `node` is no longer a member, and `false` if the caller should retry.
+pub(super) async fn try_remove_member(node: &LocalNode, peer_admin: SocketAddr) -> Result<bool> {
     let member = match (node.membership(), &node.status) {
         (Some(Membership::Removed), _) => return Ok(true),
         (Some(Membership::Joining | Membership::Member | Membership::Leaving), Some(status)) => {
             status.member.clone()
         }
-        // The node may be admitted at any moment, and stopping it would then leave a dead member.
+        // The node may join the Raft membership at any moment, and stopping it would then leave a dead
+        // member.
         _ => return Ok(false),
     };
-    match admin_request(other, move |admin| admin.remove_member(&member)).await {
+    match admin_request(peer_admin, move |admin| admin.remove_member(&member)).await {
         Err(AdminError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(true),
         // The caller retries, for example after an election.
         Ok(()) | Err(AdminError::Refused { .. } | AdminError::NoAnswer { .. }) => Ok(false),
-        Err(error) => Err(error).context("cannot remove a node from the room"),
+        Err(error) => Err(error).context("cannot remove a chat node from the Raft membership"),
     }
 }

@@ -19,10 +19,10 @@ use harness::{
 
 use super::cpu_limit;
 
-/// How long before a node is due to serve its process is spawned, when the node has a configured startup
-/// time.
+/// How long before its scheduled ready time a chat node's process is spawned.
 const SPAWN_LEAD_TIME: Duration = Duration::from_millis(1_500);
-/// Half of the one-second polling interval. Subtracting it rounds a node's startup time to the nearest poll.
+/// Half of the one-second status polling interval. It is used to round a node's ready time to the nearest
+/// poll.
 const HALF_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct LocalNode {
@@ -38,7 +38,7 @@ pub(super) struct LocalNode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Active,
-    /// The node is leaving, but keeps serving until other nodes have taken over its shards.
+    /// The node is being removed, but keeps serving until other nodes have taken over its Raft groups.
     HandingOver,
     /// The node is draining its clients and will then exit.
     Terminating,
@@ -46,8 +46,8 @@ pub(super) enum Phase {
 
 impl LocalNode {
     pub(super) fn new(spec: NodeSpec, start_time: Duration) -> Self {
-        let due = Instant::now() + start_time.saturating_sub(HALF_POLL_INTERVAL);
-        Self { spec, running: None, ready_at: due, phase: Phase::Active, status: None }
+        let ready_at = Instant::now() + start_time.saturating_sub(HALF_POLL_INTERVAL);
+        Self { spec, running: None, ready_at, phase: Phase::Active, status: None }
     }
 
     pub(super) fn has_process(&self) -> bool {
@@ -75,11 +75,14 @@ impl LocalNode {
         (self.is_serving() || load.connections > 0).then_some(Load { is_closed: !self.is_serving(), ..load })
     }
 
-    /// Spawns the node's process if it is due to start and not running yet. `cpu_limit` is in millicores.
+    /// Spawns the node's process once its ready time is near. Does nothing if the node is already running or
+    /// is terminating.
+    ///
+    /// `cpu_limit` is in millicores.
     pub(super) fn start_if_due(
         &mut self,
-        program: &Path,
-        shared: &NodeConfig,
+        node_binary: &Path,
+        base_config: &NodeConfig,
         cpu_limit: Option<u32>,
     ) -> Result<()> {
         if self.has_process()
@@ -88,9 +91,11 @@ impl LocalNode {
         {
             return Ok(());
         }
-        let running = self.running.insert(Node::start(Command::new(program), &self.spec.config(shared))?);
+        let running =
+            self.running.insert(Node::start(Command::new(node_binary), &self.spec.config(base_config))?);
         if let Some(millicores) = cpu_limit {
-            cpu_limit::limit(&running.process, millicores).context("cannot limit the CPU of a node")?;
+            cpu_limit::limit(&running.process, millicores)
+                .context("cannot apply the CPU limit to a chat node")?;
         }
         Ok(())
     }
@@ -111,9 +116,9 @@ impl LocalNode {
         if self.phase == Phase::Active || !status.success() {
             let log = running.log_output();
             bail!(
-                "{} ended with {status}: {}",
+                "chat node {} exited unexpectedly ({status}); last log line: {}",
                 self.spec.name,
-                log.lines().last().unwrap_or("it logged nothing")
+                log.lines().last().unwrap_or("(none)")
             );
         }
         Ok(true)

@@ -51,9 +51,11 @@ pub(crate) struct LocalRoom {
     last_scale_up: Instant,
     /// The room's chat nodes, oldest first.
     nodes: Vec<LocalNode>,
+    /// Number of chat nodes created so far, used to give each node a unique name.
     started: u32,
     endpoints: watch::Sender<Vec<Endpoint>>,
-    /// Valkey process of a stateless room. Declared after `nodes` so that it is dropped after them.
+    /// Valkey server that stores the log of a stateless room. It is declared after `nodes` so that it
+    /// outlives them.
     _store: Option<Process>,
     /// Temporary directory for the room's files. Declared last so that it is removed after all processes have
     /// stopped.
@@ -65,12 +67,13 @@ fn spec(directory: &TempDir, number: u32) -> NodeSpec {
 }
 
 impl LocalRoom {
-    /// Starts the room for a trial and waits until all its nodes are serving.
-    pub(crate) async fn start(program: &Path, trial: &Trial<'_>) -> Result<Self> {
-        let (arm, (scaling, started)) = (trial.arm, trial.start()?);
+    /// Starts the room for one experiment run and waits until all its chat nodes are serving.
+    pub(crate) async fn start(node_binary: &Path, trial: &Trial<'_>) -> Result<Self> {
+        let arm = trial.arm;
+        let (scaling, replicas) = trial.start(trial.initial_replicas())?;
         let directory = tempfile::Builder::new().prefix("chat-experiment-").tempdir()?;
         let nodes: Vec<_> =
-            (1..=started).map(|number| LocalNode::new(spec(&directory, number), Duration::ZERO)).collect();
+            (1..=replicas).map(|number| LocalNode::new(spec(&directory, number), Duration::ZERO)).collect();
         let (log, store) = local_log::start(&arm.room.mode, directory.path(), &nodes)?;
         let config = NodeConfig {
             log,
@@ -80,7 +83,7 @@ impl LocalRoom {
             ..NodeConfig::default()
         };
         let mut room = Self {
-            node_binary: program.to_owned(),
+            node_binary: node_binary.to_owned(),
             arm: arm.clone(),
             config,
             scaling,
@@ -91,7 +94,7 @@ impl LocalRoom {
             last_rebalance: None,
             last_scale_up: Instant::now(),
             nodes,
-            started,
+            started: replicas,
             endpoints: watch::Sender::new(Vec::new()),
             _store: store,
             directory,
@@ -102,7 +105,7 @@ impl LocalRoom {
         }
         let deadline = Deadline::after(START_TIMEOUT);
         while !room.is_settled() || !room.has_enough_voters() {
-            deadline.check("the nodes serve")?;
+            deadline.check("all chat nodes of the room are serving")?;
             sleep(Duration::from_millis(100)).await;
             room.observe().await?;
         }
@@ -133,17 +136,19 @@ impl LocalRoom {
             .try_for_each(|node| node.start_if_due(&self.node_binary, &self.config, self.arm.cpu_limit))
     }
 
-    /// Adds or removes nodes to reach `replicas`. A stateful room removes its newest nodes first, and a
-    /// stateless room the nodes with the fewest clients.
+    /// Adds or removes chat nodes until the room has `replicas` of them.
+    ///
+    /// A stateful room removes its newest nodes first. A stateless room removes nodes that are not serving
+    /// first, then the nodes with the fewest clients.
     fn resize(&mut self, replicas: u32) -> Result<()> {
         while self.replicas() < replicas {
             self.add_node();
         }
         while self.replicas() > replicas {
-            let mut staying = self.nodes.iter_mut().filter(|node| node.phase == Phase::Active).rev();
+            let mut active = self.nodes.iter_mut().filter(|node| node.phase == Phase::Active).rev();
             let node = match self.arm.is_stateful() {
-                true => staying.next(),
-                false => staying.min_by_key(|node| (node.is_serving(), node.connections())),
+                true => active.next(),
+                false => active.min_by_key(|node| (node.is_serving(), node.connections())),
             };
             let Some(node) = node else { break };
             // A node that has data may be a Raft member even while it is down.
@@ -156,14 +161,14 @@ impl LocalRoom {
         Ok(())
     }
 
-    /// Advances the removal of one leaving node from the Raft membership, and terminates the node once it is
-    /// removed.
+    /// Requests the removal of one leaving node from the Raft membership. Terminates the node once the
+    /// removal has completed.
     async fn hand_over(&mut self) -> Result<()> {
-        let other = self.nodes.iter().find(|node| node.is_serving() && node.phase == Phase::Active);
-        let other = other.map(|node| node.spec.admin);
+        let peer_admin = self.nodes.iter().find(|node| node.is_serving() && node.phase == Phase::Active);
+        let peer_admin = peer_admin.map(|node| node.spec.admin);
         let leaving = self.nodes.iter_mut().rfind(|node| node.phase == Phase::HandingOver);
-        if let Some((node, other)) = leaving.zip(other)
-            && local_log::try_remove_member(node, other).await?
+        if let Some((node, peer_admin)) = leaving.zip(peer_admin)
+            && local_log::try_remove_member(node, peer_admin).await?
         {
             node.terminate()?;
         }
@@ -171,9 +176,9 @@ impl LocalRoom {
     }
 
     fn remove_exited_nodes(&mut self) -> Result<()> {
-        for at in (0..self.nodes.len()).rev() {
-            if self.nodes[at].has_exited()? {
-                self.nodes.remove(at);
+        for index in (0..self.nodes.len()).rev() {
+            if self.nodes[index].has_exited()? {
+                self.nodes.remove(index);
             }
         }
         Ok(())
@@ -184,13 +189,13 @@ impl LocalRoom {
         let endpoints: Vec<_> = serving
             .map(|node| Endpoint { pod: Some(node.spec.name.clone()), address: node.spec.irc })
             .collect();
-        self.endpoints.send_if_modified(|known| {
-            if endpoints.iter().any(|endpoint| !known.contains(endpoint)) {
+        self.endpoints.send_if_modified(|published| {
+            if endpoints.iter().any(|endpoint| !published.contains(endpoint)) {
                 self.last_scale_up = Instant::now();
             }
-            let is_new = *known != endpoints;
-            *known = endpoints;
-            is_new
+            let has_changed = *published != endpoints;
+            *published = endpoints;
+            has_changed
         });
     }
 
@@ -203,32 +208,35 @@ impl LocalRoom {
         else {
             return Ok(false);
         };
-        let refusals = Saturation::from_nodes(
+        let saturation = Saturation::from_nodes(
             statuses.map(|status| (status.connections, status.is_overrun)),
             self.arm.capacity,
         );
         let Some(keep) = autoscaler::clients_to_keep(
             &clients,
-            refusals,
+            saturation,
             self.last_scale_up.elapsed() < REBALANCE_INTERVAL,
         ) else {
             return Ok(false);
         };
-        let above = self.nodes.iter().zip(clients).filter(|(_, clients)| *clients > keep);
-        let requests = above.map(|(node, clients)| {
+        let overloaded = self.nodes.iter().zip(clients).filter(|(_, clients)| *clients > keep);
+        let requests = overloaded.map(|(node, clients)| {
             let per_second = autoscaler::move_rate(clients - keep, self.arm.room.node.rebalance_rate);
             admin_request(node.spec.admin, move |admin| {
                 admin.move_clients(MoveClientsRequest { keep, per_second })
             })
         });
-        for answer in join_all(requests).await {
-            match answer {
+        for response in join_all(requests).await {
+            match response {
                 // A node that is slow or has just stopped serving is asked again in a later round.
                 Ok(())
                 | Err(
                     AdminError::NoAnswer { .. } | AdminError::Refused { status: StatusCode::CONFLICT, .. },
                 ) => {}
-                Err(error) => return Err(error).context("a node refuses to move its clients"),
+                Err(error) => {
+                    return Err(error)
+                        .context("a chat node rejected the request to move clients to other nodes");
+                }
             }
         }
         Ok(true)
@@ -246,11 +254,11 @@ impl Room for LocalRoom {
 
     async fn observe(&mut self) -> Result<()> {
         self.remove_exited_nodes()?;
-        let look = async |node: &mut LocalNode| {
+        let refresh_status = async |node: &mut LocalNode| {
             // If a node does not respond in time, keep its last known status.
             node.status = admin_request(node.spec.admin, Admin::status).await.ok().or(node.status.take());
         };
-        join_all(self.nodes.iter_mut().filter(|node| node.has_process()).map(look)).await;
+        join_all(self.nodes.iter_mut().filter(|node| node.has_process()).map(refresh_status)).await;
         self.publish_endpoints();
         Ok(())
     }
@@ -276,9 +284,9 @@ impl Room for LocalRoom {
         self.start_processes()?;
         self.hand_over().await?;
         self.publish_endpoints();
-        let may_even_out = self.arm.room.node.rebalance_rate > 0
+        let may_rebalance = self.arm.room.node.rebalance_rate > 0
             && self.last_rebalance.is_none_or(|at| at.elapsed() >= REBALANCE_INTERVAL);
-        if may_even_out && self.is_settled() && self.rebalance().await? {
+        if may_rebalance && self.is_settled() && self.rebalance().await? {
             self.last_rebalance = Some(Instant::now());
         }
         Ok(())
@@ -290,15 +298,15 @@ impl Room for LocalRoom {
 
     async fn kill(&mut self, nodes: u32) -> Result<bool> {
         for _ in 0..nodes {
-            let Some(at) =
+            let Some(index) =
                 self.nodes.iter().position(|node| node.is_serving() && node.phase == Phase::Active)
             else {
                 break;
             };
             // Dropping the node kills its process.
-            let spec = self.nodes.remove(at).spec.clone();
+            let spec = self.nodes.remove(index).spec.clone();
             if self.arm.is_stateful() {
-                self.nodes.insert(at, LocalNode::new(spec, self.start_times.next().unwrap_or_default()));
+                self.nodes.insert(index, LocalNode::new(spec, self.start_times.next().unwrap_or_default()));
             } else {
                 self.add_node();
             }

@@ -9,21 +9,24 @@ use serde_json::json;
 
 use super::{file::Experiment, limits};
 
-/// Maximum number of arms. This and the following limits mirror the ChatExperiment CRD.
+/// Maximum number of arms that the ChatExperiment CRD accepts.
 const MAX_ARMS: usize = 50;
-const MAX_NAME: usize = 100;
-const MAX_CSV: usize = 500_000;
+/// Maximum length of an arm's name that the ChatExperiment CRD accepts.
+const MAX_ARM_NAME_CHARS: usize = 100;
+/// Maximum size of `spec.load.csv` that the ChatExperiment CRD accepts.
+const MAX_CSV_BYTES: usize = 500_000;
 
+/// Renders the experiment as a ChatExperiment manifest that can be applied to a cluster.
 pub(super) fn for_cluster(mut experiment: Experiment) -> Result<String> {
     let mut had_start_time = experiment.spec.node_start.take().is_some();
-    for (written, arm) in experiment.spec.arms.iter_mut().zip(&mut experiment.arms) {
-        had_start_time |= written.node_start.take().is_some();
-        if let (Some(start_time), Some(hindsight)) = (arm.start_time.take(), &mut written.hindsight) {
+    for (arm_spec, arm) in experiment.spec.arms.iter_mut().zip(&mut experiment.arms) {
+        had_start_time |= arm_spec.node_start.take().is_some();
+        if let (Some(start_time), Some(hindsight)) = (arm.start_time.take(), &mut arm_spec.hindsight) {
             hindsight.lead.get_or_insert_with(|| DurationText(format!("{}s", start_time.p95.as_secs())));
         }
         ensure!(
-            arm.name.chars().count() <= MAX_NAME,
-            "arm {:?}: a cluster takes names of at most {MAX_NAME} characters: shorten it, or sweep fewer fields",
+            arm.name.chars().count() <= MAX_ARM_NAME_CHARS,
+            "arm {:?}: the name exceeds the limit of {MAX_ARM_NAME_CHARS} characters for a cluster: shorten the name, or sweep fewer fields",
             arm.name
         );
     }
@@ -31,15 +34,17 @@ pub(super) fn for_cluster(mut experiment: Experiment) -> Result<String> {
     let arms = experiment.arms.len();
     ensure!(
         arms <= MAX_ARMS,
-        "{arms} arms are too many for a cluster, at most {MAX_ARMS}: simulate them, and run the best"
+        "the experiment has {arms} arms, and a cluster allows at most {MAX_ARMS}: simulate all arms first, then run only the best ones"
     );
     ensure!(
-        experiment.spec.load.csv.as_ref().is_none_or(|csv| csv.len() <= MAX_CSV),
-        "the recorded load has more than {MAX_CSV} bytes: select a part with from and to, or export fewer lines"
+        experiment.spec.load.csv.as_ref().is_none_or(|csv| csv.len() <= MAX_CSV_BYTES),
+        "the recorded load exceeds the limit of {MAX_CSV_BYTES} bytes for a cluster: select a shorter range with load.from and load.to, or export fewer rows"
     );
     experiment.load.notes.iter().for_each(|note| eprintln!("{note}"));
     if had_start_time {
-        eprintln!("nodeStart is left out: pods take their own time to start.");
+        eprintln!(
+            "nodeStart was omitted from the manifest, because pods in a cluster have a real startup time."
+        );
     }
     Ok(serde_yaml::to_string(&json!({
         "apiVersion": ChatExperiment::api_version(&()),
@@ -57,7 +62,7 @@ mod tests {
     };
 
     #[test]
-    fn a_cluster_gets_the_same_experiment_without_files_and_lists() {
+    fn manifest_inlines_load_files_and_expands_sweeps() {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("day.csv"), "0,1\n60,7\n120,3\n").unwrap();
         let read = |arms| parse(&manifest(10, "{file: day.csv, scale: 5}", arms), directory.path()).unwrap();
@@ -68,6 +73,6 @@ mod tests {
             manifest(10, "{file: day.csv}", "[{name: best, hindsight: {}}]") + "  nodeStart: {median: 1m}\n";
         assert!(for_cluster(parse(&text, directory.path()).unwrap()).unwrap().contains("lead: 60s"));
         let error = for_cluster(read("[{name: own, policy: {command: [cat], maxReplicas: 2}}]")).unwrap_err();
-        assert!(error.to_string().contains("a cluster runs no program"), "{error}");
+        assert!(error.to_string().contains("custom policies cannot run in a cluster"), "{error}");
     }
 }

@@ -110,51 +110,65 @@ impl ShutdownSignals {
 pub(crate) async fn run(options: &RunOptions) -> Result<()> {
     let experiment = file::read(&options.file)?;
     limits::ensure_no_cluster_needed(&experiment)?;
-    limits::ensure_fits_host(&experiment).context("use `simulate` for larger experiments")?;
+    limits::ensure_fits_host(&experiment)
+        .context("the experiment is too large to run on this host; use `chatctl experiment simulate`")?;
     let host = Host::new(options.chat_node.as_deref(), &options.out)?;
     let (runs, duration) = (experiment.run_count(), experiment.load.curve.duration());
     // Allow 10 s per run for starting the room and checking its messages.
     let minutes = ((duration + Duration::from_secs(10)).as_secs() * runs as u64).div_ceil(60);
-    eprintln!("{}: {runs} × {} s, in all about {minutes} min", experiment.name, duration.as_secs());
-    advice::settings_warnings(&experiment).iter().for_each(|advice| eprintln!("{advice}"));
+    eprintln!(
+        "{}: {runs} run(s) of {} s each, about {minutes} min in total",
+        experiment.name,
+        duration.as_secs()
+    );
+    for warning in advice::settings_warnings(&experiment) {
+        eprintln!("{warning}");
+    }
 
     let mut results = Results::new(&experiment, results::sampling_intervals(&experiment, runs));
     let is_interrupted = run_all(&experiment, &host, &mut results).await?;
     report_outcome(&results, &options.out, is_interrupted)
 }
 
-/// Prints a summary of the results and the path of the report in `out`.
+/// Prints a summary of the results and the path of the HTML report in the directory `out`.
 ///
-/// Fails if the experiment was interrupted, an arm failed, the message check did not pass, or a threshold was
-/// violated.
+/// Fails if the experiment was interrupted, an arm failed, message delivery could not be verified, or a
+/// metric crossed its threshold.
 fn report_outcome(results: &Results, out: &Path, is_interrupted: bool) -> Result<()> {
     if results.runs.is_empty() {
         match results.failed.first() {
-            Some(FailedRun { arm, cause, .. }) => bail!("the arm {arm:?} failed: {cause}"),
-            None => bail!("interrupted before the first run was complete: there are no results"),
+            Some(FailedRun { arm, cause, .. }) => bail!("arm {arm:?} failed: {cause}"),
+            None => {
+                bail!("the experiment was interrupted before its first run finished, so there are no results")
+            }
         }
     }
     println!("{}", table::summary(results));
     println!("Report: {}", out.join(report::FILE).display());
-    ensure!(!is_interrupted, "interrupted: the report has the runs that were complete");
+    ensure!(!is_interrupted, "the experiment was interrupted; the report covers only the completed runs");
     if let Some(failure) = results.failure() {
-        bail!("{failure}: see results.json");
+        bail!("{failure}; see results.json for details");
     }
     Ok(thresholds::check(results)?)
 }
 
-/// Runs every repeat of every arm, saving the results after each run. Returns `true` if a signal interrupted
-/// the experiment.
-async fn run_all(experiment: &Experiment, place: &impl Environment, results: &mut Results) -> Result<bool> {
+/// Runs each arm (configuration under test) of the experiment the configured number of times.
+///
+/// The results are saved after each run. Returns `true` if a signal interrupted the experiment.
+async fn run_all(
+    experiment: &Experiment,
+    environment: &impl Environment,
+    results: &mut Results,
+) -> Result<bool> {
     let intervals = results::sampling_intervals(experiment, experiment.run_count());
-    let mut interruptions = ShutdownSignals::listen()?;
+    let mut signals = ShutdownSignals::listen()?;
     for repeat in 1..=experiment.spec.repeats {
         let demand = &experiment.load.demand(experiment.seed(repeat));
         let clients = demand.peak_clients();
-        let possible = population::raise_open_file_limit(clients);
+        let max_clients = population::raise_open_file_limit(clients);
         ensure!(
-            possible >= clients,
-            "{clients} clients need as many open files, and this process may have {possible}: raise its limit with `ulimit -n`"
+            max_clients >= clients,
+            "the load has {clients} clients, but the open file limit allows only {max_clients}: raise the limit with `ulimit -n`"
         );
         // Alternate the order between repeats, so that a host that slows down over time does not penalize one
         // arm.
@@ -172,11 +186,11 @@ async fn run_all(experiment: &Experiment, place: &impl Environment, results: &mu
                 start_time: arm.start_time.unwrap_or(DEFAULT_START_TIME),
             };
             let run = tokio::select! {
-                run = run::run(&trial, intervals, place) => run,
-                () = interruptions.next() => {
+                run = run::run(&trial, intervals, environment) => run,
+                () = signals.next() => {
                     results.note_interruption();
                     if !results.runs.is_empty() {
-                        place.save(results).await?;
+                        environment.save(results).await?;
                     }
                     return Ok(true);
                 }
@@ -184,13 +198,13 @@ async fn run_all(experiment: &Experiment, place: &impl Environment, results: &mu
             match run.map_err(anyhow::Error::downcast) {
                 Ok(run) => results.runs.push(run),
                 Err(Ok(PolicyFailed(cause))) => {
-                    place.report_progress(&format!("{} failed: {cause}", arm.name)).await;
+                    environment.report_progress(&format!("{} failed: {cause}", arm.name)).await;
                     results.failed.push(FailedRun { arm: arm.name.clone(), repeat, cause });
                 }
-                Err(Err(error)) => return Err(error.context(format!("the arm {:?} failed", arm.name))),
+                Err(Err(error)) => return Err(error.context(format!("arm {:?} failed", arm.name))),
             }
             if !results.runs.is_empty() {
-                place.save(results).await?;
+                environment.save(results).await?;
             }
         }
     }

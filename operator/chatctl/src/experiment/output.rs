@@ -27,12 +27,13 @@ pub(crate) fn create_directory(directory: &Path) -> Result<()> {
 fn has_real_runs(directory: &Path) -> bool {
     #[derive(serde::Deserialize)]
     #[serde(rename_all = "camelCase")]
-    struct Kind {
+    struct ResultsHeader {
         simulated_start_seconds: Option<f64>,
     }
     let text = fs::read_to_string(directory.join(results::FILE));
     text.is_ok_and(|text| {
-        !serde_json::from_str(&text).is_ok_and(|kind: Kind| kind.simulated_start_seconds.is_some())
+        !serde_json::from_str(&text)
+            .is_ok_and(|header: ResultsHeader| header.simulated_start_seconds.is_some())
     })
 }
 
@@ -41,15 +42,16 @@ fn has_real_runs(directory: &Path) -> bool {
 pub(crate) fn prepare_for_simulation(directory: &Path) -> Result<()> {
     if has_real_runs(directory) {
         bail!(
-            "--out: {} has the results of real runs, which would be lost: name another directory",
+            "--out: {} contains results of real runs, which the simulation would overwrite: choose another directory",
             directory.display()
         );
     }
     create_directory(directory)
 }
 
-/// Creates the output directory for real runs. Existing results of real runs are moved to an `earlier-N`
-/// subdirectory.
+/// Creates the output directory for an experiment with real chat nodes.
+///
+/// If the directory contains results of earlier real runs, they are moved to an `earlier-N` subdirectory.
 pub(crate) fn prepare_for_runs(directory: &Path) -> Result<()> {
     create_directory(directory)?;
     if !has_real_runs(directory) {
@@ -65,39 +67,48 @@ pub(crate) fn prepare_for_runs(directory: &Path) -> Result<()> {
                 .with_context(|| format!("cannot move {}", file.display()))?;
         }
     }
-    eprintln!("The earlier results are now in {}.", earlier.display());
+    eprintln!("Moved the previous results to {}.", earlier.display());
     Ok(())
 }
 
 /// Returns the name and contents of each result file. Chart files are omitted, since the report embeds the
 /// charts.
-pub(crate) fn render_files(results: &Results) -> Result<[(&'static str, String); 4]> {
+pub(crate) fn render_files(
+    results: &Results,
+    front: &ParetoFront<'_>,
+) -> Result<[(&'static str, String); 4]> {
     Ok([
         (results::FILE, serde_json::to_string_pretty(results)? + "\n"),
         (SAMPLES_FILE, samples_csv(results)),
         (SUMMARY_FILE, summary_csv(results)),
-        (report::FILE, report::html(results)),
+        (report::FILE, report::html(results, front)),
     ])
 }
 
+/// Writes all result files and charts to the directory `out`.
 pub(crate) fn write(results: &Results, out: &Path) -> Result<()> {
-    render_files(results)?.iter().try_for_each(|(name, text)| write_atomically(&out.join(name), text))?;
-    write_charts(results, out)
-}
-
-/// Regenerates the files derived from `results.json`. An existing `samples.csv` is kept, because for long
-/// runs it has more samples than `results.json`.
-pub(crate) fn regenerate(results: &Results, out: &Path) -> Result<()> {
-    for (name, text) in render_files(results)? {
-        let file = out.join(name);
-        if ![results::FILE, SAMPLES_FILE].contains(&name) || !file.exists() {
-            write_atomically(&file, &text)?;
-        }
+    let front = ParetoFront::from_results(results);
+    for (name, text) in render_files(results, &front)? {
+        write_atomically(&out.join(name), &text)?;
     }
-    write_charts(results, out)
+    write_charts(results, &front, out)
 }
 
-fn write_charts(results: &Results, out: &Path) -> Result<()> {
+/// Regenerates the report, the charts and the CSV files from the results that were read from `out`.
+///
+/// An existing `samples.csv` is kept, because for long runs it has more samples than `results.json`.
+pub(crate) fn regenerate(results: &Results, out: &Path) -> Result<()> {
+    let samples_file = out.join(SAMPLES_FILE);
+    if !samples_file.exists() {
+        write_atomically(&samples_file, &samples_csv(results))?;
+    }
+    let front = ParetoFront::from_results(results);
+    write_atomically(&out.join(SUMMARY_FILE), &summary_csv(results))?;
+    write_atomically(&out.join(report::FILE), &report::html(results, &front))?;
+    write_charts(results, &front, out)
+}
+
+fn write_charts(results: &Results, front: &ParetoFront<'_>, out: &Path) -> Result<()> {
     let directory = out.join(CHARTS_DIRECTORY);
     create_directory(&directory)?;
     // Delete previously generated charts, so that charts of removed arms are not mistaken for current ones.
@@ -107,16 +118,17 @@ fn write_charts(results: &Results, out: &Path) -> Result<()> {
             fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
         }
     }
-    let front = ParetoFront::from_results(results);
-    let of_arms = charts::arm_charts(results, &front).into_iter().flat_map(|(_, charts)| charts);
-    let mut all = charts::pareto_chart(&front).into_iter().chain(of_arms);
-    all.try_for_each(|chart| write_atomically(&directory.join(chart.file), &chart.svg))
+    let arm_charts = charts::arm_charts(results, front).into_iter().flat_map(|arm| arm.charts);
+    for chart in charts::pareto_chart(front).into_iter().chain(arm_charts) {
+        write_atomically(&directory.join(chart.file), &chart.svg)?;
+    }
+    Ok(())
 }
 
 /// Replaces a file atomically by writing a temporary file and renaming it.
 fn write_atomically(file: &Path, text: &str) -> Result<()> {
-    let new = file.with_added_extension("new");
-    let written = fs::write(&new, text).and_then(|()| fs::rename(&new, file));
+    let temporary = file.with_added_extension("new");
+    let written = fs::write(&temporary, text).and_then(|()| fs::rename(&temporary, file));
     written.with_context(|| format!("cannot write {}", file.display()))
 }
 

@@ -11,24 +11,41 @@ use super::{
 };
 
 const DEFAULT_WAITING_PERCENT: f64 = 0.1;
-/// Maximum number of arms shown in the terminal summary and in time-series charts.
+/// Maximum number of experiment arms shown in the terminal summary and in time-series charts.
 const MAX_HIGHLIGHTED_ARMS: usize = 12;
 
+/// The median cost and client waiting time of one experiment arm.
 pub(crate) struct Point<'a> {
     pub(crate) runs: ArmRuns<'a>,
     pub(crate) cost: f64,
     pub(crate) waiting: f64,
-    /// Group of related arms: the name of the arm's parameter sweep, or otherwise its autoscaler type.
-    pub(crate) family: &'a str,
+    /// Name of the group in which this arm is compared. It is the name of the arm's parameter sweep, or the
+    /// autoscaler type if the arm is not part of a sweep.
+    pub(crate) group: &'a str,
     pub(crate) is_on_front: bool,
-    /// Whether the arm failed in a repeat after completing earlier ones.
+    /// Whether a run of this arm failed after earlier runs had completed.
     has_failed: bool,
-    /// The parsed arm, or `None` if this version of chatctl rejects the arm's stored spec.
+    /// The arm's parsed configuration, or `None` if this version of chatctl cannot parse it.
     arm: Option<Arm>,
 }
 
+/// A sentence that recommends the configuration of an experiment arm.
+pub(crate) struct Recommendation {
+    pub(crate) sentence: String,
+    /// The recommended configuration as YAML, if it is to be shown below the sentence.
+    pub(crate) yaml: Option<String>,
+}
+
+/// The configuration of an experiment arm, in a form that users can copy into their own manifests.
+struct ConfigSnippet {
+    /// Describes where the YAML belongs, such as "the spec of your ChatRoom".
+    destination: &'static str,
+    yaml: String,
+}
+
+/// The trade-off between cost and client waiting time across all arms of an experiment.
 pub(crate) struct ParetoFront<'a> {
-    /// One point per arm, in manifest order.
+    /// One point for each experiment arm, in the order of the manifest.
     pub(crate) points: Vec<Point<'a>>,
     /// Maximum percentage of time that clients may spend waiting for a connection.
     pub(crate) max_waiting_percent: f64,
@@ -47,21 +64,25 @@ fn scaler_label(arm: Option<&Arm>) -> &'static str {
 }
 
 impl Point<'_> {
-    /// Returns whether the arm could be used in production. Failed arms and hindsight arms, which know the
-    /// future load, cannot.
+    /// Returns whether this arm's configuration could be used in production.
+    ///
+    /// That excludes arms that failed, and the ideal autoscaler that knows the future load.
     fn is_deployable(&self) -> bool {
         self.runs.arm.hindsight.is_none() && !self.has_failed
     }
 
-    /// Returns a description of where to apply the arm's configuration, and that configuration as YAML.
-    pub(crate) fn config_snippet(&self) -> Option<(&'static str, String)> {
+    /// Renders this arm's configuration as YAML. Returns `None` if the configuration could not be parsed.
+    fn config_snippet(&self) -> Option<ConfigSnippet> {
         let arm = self.arm.as_ref()?;
-        let (place, value) = match &arm.scaler {
-            Scaler::Hpa(hpa) => ("the HorizontalPodAutoscaler of a room NAME", hpa.spec(arm.min, arm.max)),
-            Scaler::Program(program) => ("an arm", json!({"policy": program})),
-            _ => ("the spec of a ChatRoom", json!(arm.raw_room)),
+        let (destination, value) = match &arm.scaler {
+            Scaler::Hpa(hpa) => (
+                "your HorizontalPodAutoscaler, where NAME is the name of the room",
+                hpa.spec(arm.min, arm.max),
+            ),
+            Scaler::Program(policy) => ("an arm of an experiment", json!({"policy": policy})),
+            _ => ("the spec of your ChatRoom", json!(arm.raw_room)),
         };
-        Some((place, serde_yaml::to_string(&value).ok()?))
+        Some(ConfigSnippet { destination, yaml: serde_yaml::to_string(&value).ok()? })
     }
 }
 
@@ -70,105 +91,122 @@ impl<'a> ParetoFront<'a> {
         let point = |runs: ArmRuns<'a>| {
             let (cost, waiting) = (COST.median(results, &runs)?, WAITING.median(results, &runs)?);
             let arm = Arm::from_spec(&results.experiment, runs.arm).ok();
-            let family = sweep::sweep_name(&runs.arm.name).unwrap_or_else(|| scaler_label(arm.as_ref()));
+            let group = sweep::sweep_name(&runs.arm.name).unwrap_or_else(|| scaler_label(arm.as_ref()));
             let has_failed = results.failed.iter().any(|failed| failed.arm == runs.arm.name);
-            Some(Point { runs, cost, waiting, family, is_on_front: false, has_failed, arm })
+            Some(Point { runs, cost, waiting, group, is_on_front: false, has_failed, arm })
         };
         let mut points: Vec<_> = results.by_arm().into_iter().filter_map(point).collect();
         let mut by_cost: Vec<_> = points.iter_mut().filter(|point| point.is_deployable()).collect();
         by_cost.sort_by(|a, b| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting)));
-        let mut least = f64::INFINITY;
+        let mut min_waiting = f64::INFINITY;
         for point in by_cost {
-            point.is_on_front = point.waiting < least;
-            least = least.min(point.waiting);
+            point.is_on_front = point.waiting < min_waiting;
+            min_waiting = min_waiting.min(point.waiting);
         }
         let objective = results.experiment.slo.as_ref().and_then(|slo| slo.waiting_percent);
         Self { points, max_waiting_percent: objective.unwrap_or(DEFAULT_WAITING_PERCENT) }
     }
 
-    pub(crate) fn families(&self) -> Vec<&'a str> {
-        let mut families = Vec::new();
+    pub(crate) fn groups(&self) -> Vec<&'a str> {
+        let mut groups = Vec::new();
         for point in &self.points {
-            if !families.contains(&point.family) {
-                families.push(point.family);
+            if !groups.contains(&point.group) {
+                groups.push(point.group);
             }
         }
-        families
+        groups
     }
 
-    /// Returns, for each family of arms, the cheapest arm that meets the waiting objective. The result is
-    /// sorted by ascending cost.
+    /// Returns the cheapest arm of each group that stays within `max_waiting_percent`, sorted by ascending
+    /// cost.
+    ///
+    /// A group is a parameter sweep or an autoscaler type.
     pub(crate) fn cheapest(&self) -> Vec<&Point<'a>> {
         let order =
             |a: &&Point<'_>, b: &&Point<'_>| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting));
-        let keeping = || {
+        let within_objective = || {
             self.points
                 .iter()
                 .filter(|point| point.is_deployable() && point.waiting <= self.max_waiting_percent)
         };
-        let of = |family| keeping().filter(|point| point.family == family).min_by(order);
-        let mut cheapest: Vec<_> = self.families().into_iter().filter_map(of).collect();
+        let cheapest_in = |group| within_objective().filter(|point| point.group == group).min_by(order);
+        let mut cheapest: Vec<_> = self.groups().into_iter().filter_map(cheapest_in).collect();
         cheapest.sort_by(order);
         cheapest
     }
 
-    /// Selects up to `MAX_HIGHLIGHTED_ARMS` arms to display, in manifest order.
+    /// Selects the experiment arms to show in the terminal summary and the charts.
     ///
-    /// Each family's cheapest arm has priority, then arms that are alone in their family, then arms on the
-    /// Pareto front. Ties go to the arm closest to the waiting objective.
+    /// At most `MAX_HIGHLIGHTED_ARMS` arms are returned, in the order of the manifest. They are selected by
+    /// priority:
+    ///
+    /// 1. The cheapest arm of each group (a parameter sweep or an autoscaler type).
+    /// 2. Arms that are the only member of their group.
+    /// 3. Arms on the Pareto front.
+    ///
+    /// Ties go to the arm whose waiting time is closest to `max_waiting_percent`.
     pub(crate) fn highlighted(&self) -> Vec<&Point<'a>> {
         let cheapest = self.cheapest();
         let rank = |point: &Point<'_>| {
-            let is_alone = self.points.iter().filter(|other| other.family == point.family).count() == 1;
+            let is_alone = self.points.iter().filter(|other| other.group == point.group).count() == 1;
             let is_cheapest = cheapest.iter().any(|other| std::ptr::eq(*other, point));
             let distance = ((point.waiting + 1e-3) / (self.max_waiting_percent + 1e-3)).ln().abs();
             ((!is_cheapest, !is_alone, !point.is_on_front), distance)
         };
         let mut ranked: Vec<_> =
-            self.points.iter().enumerate().map(|(at, point)| (rank(point), at)).collect();
+            self.points.iter().enumerate().map(|(index, point)| (rank(point), index)).collect();
         ranked.sort_by(|(a, _), (b, _)| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
         ranked.truncate(MAX_HIGHLIGHTED_ARMS);
-        ranked.sort_by_key(|(_, at)| *at);
-        ranked.into_iter().map(|(_, at)| &self.points[at]).collect()
+        ranked.sort_by_key(|(_, index)| *index);
+        ranked.into_iter().map(|(_, index)| &self.points[index]).collect()
     }
 
-    /// Returns sentences that recommend the cheapest arms. A sentence comes with the arm's YAML configuration
-    /// if the arm was chosen from several candidates.
-    pub(crate) fn recommendations(&self) -> Vec<(String, Option<String>)> {
-        let possible = || self.points.iter().filter(|point| point.is_deployable());
-        if possible().count() < 2 {
+    /// Recommends the cheapest configurations that stay within `max_waiting_percent`.
+    ///
+    /// The list is empty if there are fewer than two deployable configurations to choose from.
+    pub(crate) fn recommendations(&self) -> Vec<Recommendation> {
+        let deployable = || self.points.iter().filter(|point| point.is_deployable());
+        if deployable().count() < 2 {
             return Vec::new();
         }
         let (cheapest, objective) = (self.cheapest(), self.max_waiting_percent);
         if cheapest.is_empty() {
-            let best = possible().min_by(|a, b| a.waiting.total_cmp(&b.waiting));
-            let best = best.map(|best| {
-                format!("{} has the least, {}", best.runs.arm.name, WAITING.format_value(best.waiting))
+            let closest = deployable().min_by(|a, b| a.waiting.total_cmp(&b.waiting)).map(|point| {
+                format!(
+                    " The closest is {}, with {}.",
+                    point.runs.arm.name,
+                    WAITING.format_value(point.waiting)
+                )
             });
-            return vec![(
-                format!("No arm keeps waiting at or below {objective}%: {}.", best.unwrap_or_default()),
-                None,
-            )];
+            let sentence = format!(
+                "No arm meets the objective of at most {objective}% waiting.{}",
+                closest.unwrap_or_default()
+            );
+            return vec![Recommendation { sentence, yaml: None }];
         }
-        let verdict = |(at, point): (usize, &Point<'_>)| {
-            let is_choice = possible().filter(|other| other.family == point.family).count() > 1;
+        let recommend = |(rank, point): (usize, &Point<'_>)| {
+            let has_alternatives = deployable().filter(|other| other.group == point.group).count() > 1;
             let name = &point.runs.arm.name;
-            let sentence = match at {
+            let sentence = match rank {
                 0 => format!("The cheapest arm with at most {objective}% waiting is {name}."),
-                _ if !is_choice => return None,
+                _ if !has_alternatives => return None,
                 _ => {
-                    let more = 100.0 * (point.cost / cheapest[0].cost - 1.0);
-                    format!("Among those of {}, it is {name}, for {more:.1}% more.", point.family)
+                    let extra_percent = 100.0 * (point.cost / cheapest[0].cost - 1.0);
+                    format!(
+                        "In the group {:?}, the cheapest arm that meets the objective is {name}, which costs {extra_percent:.1}% more.",
+                        point.group
+                    )
                 }
             };
-            Some(
-                match point.config_snippet().filter(|_| is_choice || self.points.len() > MAX_HIGHLIGHTED_ARMS)
-                {
-                    Some((place, yaml)) => (format!("{sentence} For {place}:"), Some(yaml)),
-                    None => (sentence, None),
+            let should_show_config = has_alternatives || self.points.len() > MAX_HIGHLIGHTED_ARMS;
+            Some(match point.config_snippet().filter(|_| should_show_config) {
+                Some(ConfigSnippet { destination, yaml }) => Recommendation {
+                    sentence: format!("{sentence} Use these settings in {destination}:"),
+                    yaml: Some(yaml),
                 },
-            )
+                None => Recommendation { sentence, yaml: None },
+            })
         };
-        cheapest.iter().copied().enumerate().filter_map(verdict).collect()
+        cheapest.iter().copied().enumerate().filter_map(recommend).collect()
     }
 }

@@ -21,7 +21,8 @@ use serde_json::{Value, json};
 
 use super::scaling::Trial;
 
-/// Timeout for the policy's first reply, which allows for loading libraries and models.
+/// Timeout for the first reply of the policy process. It is longer so that the process can load libraries and
+/// models.
 const FIRST_REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that the policy process gets to save its state and exit after its stdin is closed.
@@ -29,7 +30,8 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_LINE_BYTES: usize = 4_096;
 const MAX_QUOTED_CHARS: usize = 200;
 
-/// Error from a user-defined scaling policy. It fails only the affected arm, and the experiment continues.
+/// Error from a user-defined scaling policy. Only the experiment arm that uses the policy fails, and the
+/// other arms continue.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct PolicyFailed(pub(crate) String);
@@ -40,10 +42,11 @@ pub(crate) struct PolicyProcess {
     output: ChildStdout,
     /// Thread that forwards the child's stderr and returns the last non-empty line.
     stderr_thread: Option<JoinHandle<String>>,
-    /// JSON prefix with the fields that are the same in every observation. The closing brace is omitted so
-    /// that more fields can be appended.
+    /// Start of every JSON line sent to the policy, with the fields that never change. The closing brace is
+    /// omitted so that more fields can be appended.
     json_prefix: String,
-    bounds: (u32, u32),
+    min_replicas: u32,
+    max_replicas: u32,
     reply_timeout: Duration,
 }
 
@@ -54,21 +57,21 @@ enum Failure {
 }
 
 impl PolicyProcess {
-    pub(crate) fn start(written: &api::ExternalPolicy, trial: &Trial<'_>) -> Result<Self, PolicyFailed> {
+    pub(crate) fn start(policy: &api::ExternalPolicy, trial: &Trial<'_>) -> Result<Self, PolicyFailed> {
         let (arm, directory) = (trial.arm, &trial.experiment.directory);
-        let name = &written.command[0];
-        let failed = |error: io::Error| {
+        let name = &policy.command[0];
+        let start_error = |error: io::Error| {
             PolicyFailed(format!(
-                "cannot start {name:?}: {error}. Write the command as a list, such as [python3, policy.py]"
+                "cannot start the policy command {name:?}: {error}. Write the command as a list, such as [python3, policy.py]"
             ))
         };
         let program = if name.contains('/') {
-            std::path::absolute(directory.join(name)).map_err(failed)?
+            std::path::absolute(directory.join(name)).map_err(start_error)?
         } else {
             name.into()
         };
         let mut child = Command::new(program)
-            .args(&written.command[1..])
+            .args(&policy.command[1..])
             .current_dir(directory)
             // Python would otherwise buffer its replies.
             .env("PYTHONUNBUFFERED", "1")
@@ -79,34 +82,33 @@ impl PolicyProcess {
             // it.
             .process_group(0)
             .spawn()
-            .map_err(failed)?;
-        let (input, output) = (child.stdin.take(), child.stdout.take().expect("it is piped"));
-        let errors = child.stderr.take().map(|errors| thread::spawn(|| forward_stderr(errors)));
-        let mut constants = json!({
+            .map_err(start_error)?;
+        let (input, output) = (child.stdin.take(), child.stdout.take().expect("stdout is piped"));
+        let stderr_thread = child.stderr.take().map(|stderr| thread::spawn(|| forward_stderr(stderr)));
+        let mut json_prefix = json!({
             "maxConnections": arm.capacity,
             "minReplicas": arm.min,
             "maxReplicas": arm.max,
             "seed": trial.seed(),
-            "parameters": written.parameters,
+            "parameters": policy.parameters,
         })
         .to_string();
-        constants.pop();
-        let program = Self {
+        json_prefix.pop();
+        let process = Self {
             child,
             input,
             output,
-            stderr_thread: errors,
-            json_prefix: constants,
-            bounds: (arm.min, arm.max),
+            stderr_thread,
+            json_prefix,
+            min_replicas: arm.min,
+            max_replicas: arm.max,
             reply_timeout: FIRST_REPLY_TIMEOUT,
         };
         // Use non-blocking writes, so that a policy that does not read cannot block the experiment.
-        program
-            .input
-            .iter()
-            .try_for_each(|input| ioctl_fionbio(input, true))
-            .map_err(|error| failed(error.into()))?;
-        Ok(program)
+        if let Some(input) = &process.input {
+            ioctl_fionbio(input, true).map_err(|error| start_error(error.into()))?;
+        }
+        Ok(process)
     }
 
     pub(crate) fn decide(&mut self, observation: &Observation, now: Duration) -> Result<u32, PolicyFailed> {
@@ -119,28 +121,26 @@ impl PolicyProcess {
             observation.accepting_nodes().filter(|load| load.is_overrun).count(),
             observation.accepting_nodes().map(|load| load.connections).collect::<Vec<_>>(),
         );
-        let within = std::mem::replace(&mut self.reply_timeout, REPLY_TIMEOUT);
-        let deadline = Instant::now() + within;
+        let timeout = std::mem::replace(&mut self.reply_timeout, REPLY_TIMEOUT);
+        let deadline = Instant::now() + timeout;
         // Read even if the process has exited, since its last output may explain the failure.
-        let answer = match self.write(line.as_bytes(), deadline) {
+        let reply = match self.write(line.as_bytes(), deadline) {
             Err(Failure::Timeout) => Err(Failure::Timeout),
             _ => self.read(deadline),
         };
-        let cause = match answer
-            .and_then(|answer| parse_replicas(&answer).ok_or(Failure::InvalidReply(answer)))
-        {
-            Ok(replicas) => return Ok(replicas.clamp(self.bounds.0, self.bounds.1)),
+        let cause = match reply.and_then(|reply| parse_replicas(&reply).ok_or(Failure::InvalidReply(reply))) {
+            Ok(replicas) => return Ok(replicas.clamp(self.min_replicas, self.max_replicas)),
             Err(Failure::Timeout) => format!(
-                "gave no answer within {} s: it has to read each line, answer with a line, and flush its output",
-                within.as_secs()
+                "did not reply within {} s: it must read each input line, reply with one line, and flush stdout",
+                timeout.as_secs()
             ),
-            Err(Failure::InvalidReply(answer)) => format!(
-                "answered {:?}, which is not one line with a whole number of nodes: write anything else to standard error",
-                shortened(&answer)
+            Err(Failure::InvalidReply(reply)) => format!(
+                "sent the invalid reply {:?}: it must print one line with a whole number of nodes, and write any other output to stderr",
+                shortened(&reply)
             ),
             Err(Failure::Exited) => self.describe_exit(),
         };
-        Err(PolicyFailed(format!("at {} s, its program {cause}", now.as_secs())))
+        Err(PolicyFailed(format!("{} s into the run, the policy process {cause}", now.as_secs())))
     }
 
     fn write(&mut self, mut line: &[u8], deadline: Instant) -> Result<(), Failure> {
@@ -157,8 +157,10 @@ impl PolicyProcess {
         Ok(())
     }
 
-    /// Reads the policy's reply, up to a newline. Extra lines that arrive with it are included, so that they
-    /// fail to parse instead of being mistaken for the next reply.
+    /// Reads one reply line from the policy's stdout.
+    ///
+    /// Extra lines that arrive in the same read are included. The reply then fails to parse, which prevents
+    /// the extra lines from being mistaken for the next reply.
     fn read(&mut self, deadline: Instant) -> Result<String, Failure> {
         let (mut bytes, mut length) = ([0; MAX_LINE_BYTES], 0);
         while length < MAX_LINE_BYTES && !bytes[..length].contains(&b'\n') {
@@ -174,15 +176,15 @@ impl PolicyProcess {
     }
 
     fn describe_exit(&mut self) -> String {
-        let how =
-            self.stop().map_or_else(|| "closed its output".to_owned(), |status| format!("ended ({status})"));
+        let description =
+            self.stop().map_or_else(|| "closed its stdout".to_owned(), |status| format!("exited ({status})"));
         // A process that left the process group may keep the pipe open forever.
-        let errors = self
+        let finished_thread = self
             .stderr_thread
             .take()
-            .filter(|errors| poll_until_some(|| errors.is_finished().then_some(())).is_some());
-        let last = errors.and_then(|errors| errors.join().ok()).filter(|last| !last.is_empty());
-        last.map_or(how.clone(), |last| format!("{how}: {}", shortened(&last)))
+            .filter(|handle| poll_until_some(|| handle.is_finished().then_some(())).is_some());
+        let last_line = finished_thread.and_then(|handle| handle.join().ok()).filter(|line| !line.is_empty());
+        last_line.map_or(description.clone(), |line| format!("{description}: {}", shortened(&line)))
     }
 
     /// Closes stdin, waits for the process to exit, and kills its process group. Returns the exit status, or
@@ -216,8 +218,8 @@ fn poll_until_some<T>(mut result: impl FnMut() -> Option<T>) -> Option<T> {
 
 fn wait(pipe: impl AsFd, flags: PollFlags, deadline: Instant) -> Result<(), Failure> {
     loop {
-        let left = Timespec::try_from(deadline.saturating_duration_since(Instant::now())).ok();
-        match poll(&mut [PollFd::new(&pipe, flags)], left.as_ref()) {
+        let remaining = Timespec::try_from(deadline.saturating_duration_since(Instant::now())).ok();
+        match poll(&mut [PollFd::new(&pipe, flags)], remaining.as_ref()) {
             Ok(0) => return Err(Failure::Timeout),
             Ok(_) => return Ok(()),
             Err(rustix::io::Errno::INTR) => {}
@@ -226,9 +228,9 @@ fn wait(pipe: impl AsFd, flags: PollFlags, deadline: Instant) -> Result<(), Fail
     }
 }
 
-fn forward_stderr(errors: ChildStderr) -> String {
-    let (mut errors, mut line, mut last) = (BufReader::new(errors), Vec::new(), String::new());
-    while (&mut errors).take(MAX_LINE_BYTES as u64).read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
+fn forward_stderr(stderr: ChildStderr) -> String {
+    let (mut stderr, mut line, mut last) = (BufReader::new(stderr), Vec::new(), String::new());
+    while (&mut stderr).take(MAX_LINE_BYTES as u64).read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
         let text = String::from_utf8_lossy(&line);
         eprint!("{text}");
         if !text.trim().is_empty() {
@@ -240,9 +242,9 @@ fn forward_stderr(errors: ChildStderr) -> String {
 }
 
 /// Parses a reply of the form `3`, `3.0` or `{"replicas": 3}` into a node count.
-fn parse_replicas(answer: &str) -> Option<u32> {
-    let answer: Value = serde_json::from_str(answer).ok()?;
-    let number = answer.get("replicas").unwrap_or(&answer).as_f64()?;
+fn parse_replicas(reply: &str) -> Option<u32> {
+    let reply: Value = serde_json::from_str(reply).ok()?;
+    let number = reply.get("replicas").unwrap_or(&reply).as_f64()?;
     (number >= 0.0 && number.fract() == 0.0).then_some(number as u32)
 }
 

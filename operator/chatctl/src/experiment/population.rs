@@ -37,22 +37,23 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(20);
 const QUIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Minimum number of messages that a channel's history retains before it drops old ones.
+/// Number of messages that a channel's history is guaranteed to retain. Older messages may be dropped.
 const MIN_RETAINED_MESSAGES: usize = 10_000;
 
 /// Number of file descriptors reserved for uses other than clients, such as connections that read history.
 const RESERVED_FILE_DESCRIPTORS: u64 = 500;
 
+/// The IRC clients that generate the load of one experiment run.
 pub(crate) struct Population {
     endpoints: Endpoints,
     channel_size: u32,
     writer: ClientBehavior,
     channels: Vec<Channel>,
-    /// Tasks that close and check the channels removed from the load.
+    /// Background tasks that disconnect the clients of removed channels and verify their messages.
     closing_channels: Vec<JoinHandle<ChannelOutcome>>,
-    /// Counter of client batches started so far, used to make nicks and channel names unique.
+    /// Number of client batches started so far, used to make nicks and channel names unique.
     arrivals: u32,
-    /// CPU time that this process had used at the previous measurement.
+    /// Total CPU time of this process at the previous measurement.
     cpu_time: Duration,
     /// Random number generator that selects which clients leave.
     rng: Xoshiro256PlusPlus,
@@ -62,16 +63,16 @@ struct Channel {
     name: String,
     clients: ClientGroup,
     size: u32,
-    /// Records of the readers that have already left the channel.
+    /// Recorded messages and connections of the clients that have left the channel.
     departed_records: Vec<Record>,
-    /// Total number of reconnects of the readers that have already left.
+    /// Total number of reconnects by the clients that have left the channel.
     departed_reconnects: usize,
-    /// For each client name, the number of messages already acknowledged when the client was first seen in
-    /// the channel.
-    joined_after: BTreeMap<String, usize>,
+    /// Maps each client's name to the number of messages acknowledged in the channel when that client was
+    /// first seen connected.
+    acknowledged_at_join: BTreeMap<String, usize>,
 }
 
-/// The result of checking a channel after its clients have left.
+/// The result of verifying message delivery in one channel.
 struct ChannelOutcome {
     reconnects: usize,
     /// Descriptions of lost, duplicated or reordered messages. `None` if the channel's history could not be
@@ -89,8 +90,9 @@ pub(crate) struct DeliveryReport {
     pub(crate) unread_channels: usize,
 }
 
-/// Raises the soft limit on open files to fit `clients`, up to the hard limit. Returns how many of those
-/// clients the resulting limit supports.
+/// Raises the soft limit on open files, up to the hard limit, so that `clients` connections can be opened.
+///
+/// Returns the number of clients that the resulting limit supports, which is at most `clients`.
 pub(crate) fn raise_open_file_limit(clients: u32) -> u32 {
     let wanted = u64::from(clients) + RESERVED_FILE_DESCRIPTORS;
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
@@ -117,8 +119,8 @@ fn count_reconnects(record: &Record) -> usize {
 }
 
 impl Channel {
-    fn remove_random_reader(&mut self, chance: &mut Xoshiro256PlusPlus) {
-        let leaving = self.clients.take(chance.random_range(1..self.size) as usize);
+    fn remove_random_reader(&mut self, rng: &mut Xoshiro256PlusPlus) {
+        let leaving = self.clients.take(rng.random_range(1..self.size) as usize);
         self.size -= 1;
         for mut record in leaving.records() {
             self.departed_reconnects += count_reconnects(&record);
@@ -130,8 +132,10 @@ impl Channel {
         tokio::spawn(leaving.quit(QUIT_TIMEOUT));
     }
 
-    /// Waits for in-flight messages, disconnects the clients, and checks the messages they received against
-    /// the channel's history.
+    /// Disconnects the channel's clients and verifies that they received the messages in the channel's
+    /// history.
+    ///
+    /// In-flight messages are given time to arrive first.
     async fn close(self, endpoints: Endpoints) -> ChannelOutcome {
         self.clients.pause(true);
         let is_settled = || self.clients.records().iter().all(|record| record.pending().is_empty());
@@ -168,11 +172,14 @@ impl Channel {
             }
         });
         let history = read.await.ok()?;
-        let all = acknowledged(records);
-        let missed =
-            |record: &Record| self.joined_after.get(&record.name).is_some_and(|before| *before < all);
-        let records: Vec<Record> =
-            records.iter().filter_map(|record| comparable_record(record, &history, missed(record))).collect();
+        let total_acknowledged = acknowledged(records);
+        let expects_messages = |record: &Record| {
+            self.acknowledged_at_join.get(&record.name).is_some_and(|before| *before < total_acknowledged)
+        };
+        let records: Vec<Record> = records
+            .iter()
+            .filter_map(|record| comparable_record(record, &history, expects_messages(record)))
+            .collect();
         Some(checkers::check(&checkers::without_dropped(records, &history, MIN_RETAINED_MESSAGES), &history))
     }
 }
@@ -183,9 +190,9 @@ pub(crate) struct ClientMetrics {
     clients: u32,
     /// Number of connected clients.
     pub(crate) connected: u32,
-    /// Acknowledgement latencies in the sampling interval, in ascending order.
+    /// Latencies from sending a message to its acknowledgement, in ascending order.
     delays: Vec<Duration>,
-    /// Average number of CPU cores that the client process used in the interval.
+    /// Average number of CPU cores that this process used during the sampling interval.
     cpu: f64,
 }
 
@@ -229,22 +236,24 @@ impl Population {
         self.channels.iter().map(|channel| channel.size).sum()
     }
 
-    /// Applies one second of demand: `departures` clients leave, and the total becomes `clients`. Departures beyond
-    /// the net decrease are random readers, which new clients replace.
+    /// Adds and removes clients to match one second of the load.
+    ///
+    /// Afterwards there are `clients` clients. If `departures` exceeds the net decrease, randomly chosen
+    /// clients are replaced with new ones to make up the difference.
     pub(crate) fn apply_demand(&mut self, DemandSample { clients, departures }: DemandSample) {
         let before = self.len();
         self.resize(clients.min(before));
         for _ in before.saturating_sub(clients)..departures {
             let readers: u32 = self.channels.iter().map(|channel| channel.size - 1).sum();
-            let mut rest = self.rng.random_range(0..readers.max(1));
+            let mut reader_index = self.rng.random_range(0..readers.max(1));
             let mut chosen = None;
             for channel in &mut self.channels {
                 let channel_readers = channel.size - 1;
-                if rest < channel_readers {
+                if reader_index < channel_readers {
                     chosen = Some(channel);
                     break;
                 }
-                rest -= channel_readers;
+                reader_index -= channel_readers;
             }
             let Some(channel) = chosen else { break };
             channel.remove_random_reader(&mut self.rng);
@@ -270,20 +279,19 @@ impl Population {
             let name = format!("#channel-{}", self.arrivals);
             let mut clients = ClientGroup::in_channel(&name, endpoints.clone());
             clients.join(&format!("writer{}-", self.arrivals), 1, endpoints, self.writer);
-            let (former, joined_after) = (Vec::new(), BTreeMap::new());
             self.channels.push(Channel {
                 name,
                 clients,
                 size: 1,
-                departed_records: former,
+                departed_records: Vec::new(),
                 departed_reconnects: 0,
-                joined_after,
+                acknowledged_at_join: BTreeMap::new(),
             });
         }
-        let mut rest = clients;
+        let mut remaining = clients;
         for channel in &mut self.channels {
-            let size = rest.min(self.channel_size);
-            rest -= size;
+            let size = remaining.min(self.channel_size);
+            remaining -= size;
             while size < channel.size {
                 channel.remove_random_reader(&mut self.rng);
             }
@@ -309,49 +317,50 @@ impl Population {
     }
 
     pub(crate) fn collect_metrics(&mut self, since: Instant) -> ClientMetrics {
-        let mut experience = ClientMetrics { clients: self.len(), ..ClientMetrics::default() };
-        for Channel { clients, joined_after, .. } in &mut self.channels {
+        let mut metrics = ClientMetrics { clients: self.len(), ..ClientMetrics::default() };
+        for Channel { clients, acknowledged_at_join, .. } in &mut self.channels {
             let connected = clients.connected();
-            experience.connected += u32::try_from(connected.len()).unwrap_or(u32::MAX);
-            if connected.iter().any(|name| !joined_after.contains_key(name)) {
+            metrics.connected += u32::try_from(connected.len()).unwrap_or(u32::MAX);
+            if connected.iter().any(|name| !acknowledged_at_join.contains_key(name)) {
                 let acknowledged = acknowledged(&clients.records());
                 for name in connected {
-                    joined_after.entry(name).or_insert(acknowledged);
+                    acknowledged_at_join.entry(name).or_insert(acknowledged);
                 }
             }
-            experience.delays.extend(clients.delays_since(since));
+            metrics.delays.extend(clients.delays_since(since));
         }
-        experience.delays.sort_unstable();
+        metrics.delays.sort_unstable();
         let used = cpu_time();
-        experience.cpu = (used - self.cpu_time).as_secs_f64() / since.elapsed().as_secs_f64();
+        metrics.cpu = (used - self.cpu_time).as_secs_f64() / since.elapsed().as_secs_f64();
         self.cpu_time = used;
-        experience
+        metrics
     }
 
     /// Disconnects all clients and checks every channel for lost, duplicated or reordered messages.
     pub(crate) async fn check(mut self) -> Result<DeliveryReport> {
         self.resize(0);
-        let mut checked = DeliveryReport::default();
+        let mut report = DeliveryReport::default();
         for channel in try_join_all(self.closing_channels).await? {
-            checked.reconnects += channel.reconnects;
+            report.reconnects += channel.reconnects;
             match channel.violations {
-                Some(violations) => checked.violations.extend(violations),
-                None => checked.unread_channels += 1,
+                Some(violations) => report.violations.extend(violations),
+                None => report.unread_channels += 1,
             }
         }
-        Ok(checked)
+        Ok(report)
     }
 }
 
-/// Prepares a client's record for comparison with the channel history.
+/// Returns a copy of a client's message record that can be compared with the channel history.
 ///
-/// A client that ended up disconnected is credited with the remaining messages, which it would have received
-/// on resuming. Returns `None` for a client that saw no messages, unless it is connected and `was_there` says
-/// that messages were acknowledged after it joined.
-fn comparable_record(record: &Record, history: &[SeenMessage], was_there: bool) -> Option<Record> {
+/// If the client is disconnected, the messages that it would have received on resuming are appended.
+///
+/// Returns `None` if the client saw no messages and cannot be expected to have seen any. `expects_messages`
+/// says whether messages were acknowledged after the client joined.
+fn comparable_record(record: &Record, history: &[SeenMessage], expects_messages: bool) -> Option<Record> {
     let is_connected = record.connection_records.last().is_some_and(|connection| connection.ended.is_none());
     let has_seen_nothing = record.acknowledged.is_empty() && record.sessions.iter().all(Vec::is_empty);
-    if has_seen_nothing && !(was_there && is_connected) {
+    if has_seen_nothing && !(expects_messages && is_connected) {
         return None;
     }
     let mut record = record.clone();
@@ -370,14 +379,14 @@ mod tests {
     use super::{super::file::tests::experiment, *};
 
     #[tokio::test]
-    async fn there_are_as_many_clients_as_the_load_says() {
+    async fn client_count_follows_the_demand() {
         let load =
             experiment(10, "{stages: [{duration: 1s, target: 1}]}", "[{name: a, room: {replicas: 1}}]").load;
         let mut population = Population::new(Endpoints::fixed(Vec::new()), &load, 1);
-        for (clients, left) in
+        for (clients, departures) in
             [(10, 0), (1, 9), (1, 1), (90, 0), (90, 30), (41, 60), (40, 1), (47, 40), (3, 44)]
         {
-            population.apply_demand(DemandSample { clients, departures: left });
+            population.apply_demand(DemandSample { clients, departures });
             let started: usize =
                 population.channels.iter().map(|channel| channel.clients.records().len()).sum();
             assert_eq!((population.len(), started), (clients, clients as usize));
@@ -385,7 +394,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn visits_end_while_the_number_of_clients_stays() {
+    async fn departing_clients_are_replaced_under_constant_load() {
         let load =
             experiment(10, "{stages: [{duration: 1s, target: 1}]}", "[{name: a, room: {replicas: 1}}]").load;
         let mut population = Population::new(Endpoints::fixed(Vec::new()), &load, 1);

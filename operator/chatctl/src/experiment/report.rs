@@ -3,10 +3,10 @@
 use operator::api::InitialState;
 
 use super::{
-    charts::{self, escape_html},
+    charts::{self, ArmCharts, escape_html},
     columns::{Column, FORMULA_LEGEND, LOST_MESSAGES_HEADING, format_lost_messages},
     conditions::RunConditions,
-    pareto::ParetoFront,
+    pareto::{ParetoFront, Recommendation},
     results::{Results, Run},
     table::DIFFERENCES,
     thresholds, warnings,
@@ -17,47 +17,47 @@ pub(crate) const FILE: &str = "report.html";
 const STYLE: &str = include_str!("report.css");
 const SCRIPT: &str = include_str!("report.js");
 
-pub(crate) fn html(results: &Results) -> String {
-    let (name, front) = (escape_html(&results.name), ParetoFront::from_results(results));
+pub(crate) fn html(results: &Results, front: &ParetoFront<'_>) -> String {
+    let name = escape_html(&results.name);
     let mut text = format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
          <title>{name}</title>\n<style>{STYLE}</style>\n<h1>{name}</h1>\n"
     );
-    let about = [describe_method(results)]
+    let introduction = [describe_method(results)]
         .into_iter()
         .chain(describe_environment(results))
         .chain(results.notes.iter().cloned());
-    text.extend(about.map(|fact| paragraph(&fact)));
-    let crossed = thresholds::check(results).err().map(|crossed| format!("Failed: {crossed}."));
+    text.extend(introduction.map(|fact| paragraph(&fact)));
+    let threshold_failure = thresholds::check(results).err().map(|error| format!("Failed: {error}."));
     text.extend(
         warnings::run_warnings(results)
             .iter()
-            .chain(&crossed)
+            .chain(&threshold_failure)
             .map(|warning| format!("<p><b>{}</b></p>\n", escape_html(warning))),
     );
-    text.extend(charts::pareto_chart(&front).map(|chart| chart.svg));
-    for (sentence, yaml) in front.recommendations() {
+    text.extend(charts::pareto_chart(front).map(|chart| chart.svg));
+    for Recommendation { sentence, yaml } in front.recommendations() {
         text += &paragraph(&sentence);
         text.extend(yaml.map(|yaml| format!("<pre>{}</pre>\n", escape_html(&yaml))));
     }
-    text += &metrics_section(results, &front);
-    text += &differences_section(results, &front);
+    text += &metrics_section(results, front);
+    text += &differences_section(results, front);
     if let Some(check) = &results.check {
         let rows = check.rows().into_iter().map(|row| row.iter().map(|cell| escape_html(cell)).collect());
         text += &format!(
-            "<h2>Simulated against real</h2>\n{}{}",
+            "<h2>Validation against real runs</h2>\n{}{}",
             paragraph(&check.introduction()),
             table("", rows)
         );
     }
-    let charted = charts::arm_charts(results, &front);
-    let which = if charted.len() < front.points.len() { "the best arms" } else { "each arm" };
+    let charted = charts::arm_charts(results, front);
+    let charted_arms = if charted.len() < front.points.len() { "the best arms" } else { "each arm" };
     text += &format!(
-        "<h2>Over time</h2>\n<p>The first run of {which}, with red lines at the times of faults. A long run has the worst \
-         second of each interval. The numbers are in samples.csv.</p>\n"
+        "<h2>Time series</h2>\n<p>The charts show the first run of {charted_arms}. Vertical red lines mark injected faults. \
+         Long runs are downsampled to the worst second of each interval. The data is in samples.csv.</p>\n"
     );
-    for (arm, charts) in charted {
-        text += &format!("<h3>{}</h3>\n", escape_html(arm));
+    for ArmCharts { arm_name, charts } in charted {
+        text += &format!("<h3>{}</h3>\n", escape_html(arm_name));
         text.extend(charts.into_iter().map(|chart| chart.svg));
     }
     text + &definitions_section(results) + &format!("<script>{SCRIPT}</script>\n</html>\n")
@@ -69,8 +69,8 @@ fn paragraph(text: &str) -> String {
 
 /// Renders an HTML table whose first row is the header. Cells must already be HTML-escaped.
 fn table(class: &str, rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    let row = |(at, cells): (usize, Vec<String>)| {
-        let tag = if at == 0 { "th" } else { "td" };
+    let row = |(index, cells): (usize, Vec<String>)| {
+        let tag = if index == 0 { "th" } else { "td" };
         format!("<tr><{tag}>{}</{tag}></tr>\n", cells.join(&format!("</{tag}><{tag}>")))
     };
     format!(
@@ -97,7 +97,7 @@ fn metrics_section(results: &Results, front: &ParetoFront<'_>) -> String {
         [escape_html(&point.runs.arm.name)].into_iter().chain(cells).collect()
     });
     let headings = [headings(&columns), vec![LOST_MESSAGES_HEADING.to_owned()]].concat();
-    format!("<h2>Figures</h2>\n{}", table("", [headings].into_iter().chain(rows)))
+    format!("<h2>Metrics</h2>\n{}", table("", [headings].into_iter().chain(rows)))
 }
 
 fn differences_section(results: &Results, front: &ParetoFront<'_>) -> String {
@@ -114,17 +114,23 @@ fn differences_section(results: &Results, front: &ParetoFront<'_>) -> String {
         };
         [escape_html(&point.runs.arm.name)].into_iter().chain(columns.iter().map(cell)).collect()
     });
-    let about = paragraph(&format!("Each arm less {}: {DIFFERENCES}.", base.runs.arm.name));
-    format!("<h2>Differences</h2>\n{about}{}", table("", [headings(&columns)].into_iter().chain(rows)))
+    let explanation = paragraph(&format!(
+        "The table shows each arm minus the baseline arm, {}. {DIFFERENCES}",
+        base.runs.arm.name
+    ));
+    format!(
+        "<h2>Differences from the baseline</h2>\n{explanation}{}",
+        table("", [headings(&columns)].into_iter().chain(rows))
+    )
 }
 
 fn definitions_section(results: &Results) -> String {
-    let headings = ["figure", "key", "meaning", "formula", "source"];
+    let headings = ["metric", "key", "meaning", "formula", "source"];
     let lost = [
         LOST_MESSAGES_HEADING,
         "violations",
-        "Acknowledged messages that a client missed, or got twice or out of order",
-        "what each client received, compared with the history of its channel",
+        "Acknowledged messages that were not delivered to a client, or were delivered twice or out of order",
+        "comparison of the messages that each client received with the channel's history",
         "this project",
     ];
     let rows = Column::available(results)
@@ -137,57 +143,62 @@ fn definitions_section(results: &Results) -> String {
 fn describe_method(results: &Results) -> String {
     let spec = &results.experiment;
     let repeats = results.runs.iter().map(|run| run.repeat).max().unwrap_or_default();
-    let table = match repeats {
+    let statistics = match repeats {
         ..=1 => "Each arm ran once.".to_owned(),
         2..6 => format!(
-            "Each arm ran {repeats} times: the table has the medians, and below them the smallest and the largest value."
+            "Each arm ran {repeats} times. The table shows the median of each metric, with the minimum and maximum below it."
         ),
         _ => format!(
-            "Each arm ran {repeats} times: the table has the medians, and below them their 95% confidence intervals \
-             (sign test)."
+            "Each arm ran {repeats} times. The table shows the median of each metric, with its 95% confidence interval \
+             (sign test) below it."
         ),
     };
-    let begin = match results.begin {
-        InitialState::Warm => "Rooms began warm, with the nodes for the first load.",
-        InitialState::Cold => "Rooms began cold, at their minimum.",
+    let initial_state = match results.begin {
+        InitialState::Warm => "Rooms started warm, already scaled for the initial load.",
+        InitialState::Cold => "Rooms started cold, at their minimum size.",
     };
-    let visits = spec.load.visits.as_ref().map(|visits| {
+    let sessions = spec.load.visits.as_ref().map(|visits| {
         format!(
-            " Clients came by chance and stayed for {} on average, with seeds from {}.",
+            " Clients arrived at random (a Poisson process), with a mean session length of {}. Random seeds start at {}.",
             visits.stay.0, spec.seed
         )
     });
-    let start = match (&spec.node_start, results.simulated_start_seconds) {
+    let startup_time = match (&spec.node_start, results.simulated_start_seconds) {
         (Some(operator::api::NodeStartupTime { median, p95: Some(p95) }), _) => {
-            Some(format!("{} (median; 95% within {})", median.0, p95.0))
+            Some(format!("{} (median; 95th percentile {})", median.0, p95.0))
         }
         (Some(start), _) => Some(start.median.0.clone()),
         (None, seconds) => seconds.map(|seconds| format!("{seconds:.1} s")),
     };
-    let own = if spec.arms.iter().any(|arm| arm.node_start.is_some()) {
-        ", unless their arm has its own time"
+    let overrides = if spec.arms.iter().any(|arm| arm.node_start.is_some()) {
+        ", except in arms that set their own nodeStart"
     } else {
         ""
     };
-    let start = start.map(|start| format!(" New nodes needed {start} to start{own}."));
+    let startup = startup_time.map(|time| format!(" The startup time of new nodes was {time}{overrides}."));
     let is_emulated =
         spec.arms.iter().any(|arm| arm.hpa.as_ref().is_some_and(|hpa| hpa.cpu_percent.is_none()));
-    let emulated = if is_emulated { " HorizontalPodAutoscalers on connections are emulated." } else { "" };
-    let how = if results.is_simulated() {
+    let emulation =
+        if is_emulated { " HorizontalPodAutoscalers that scale on connections were emulated." } else { "" };
+    let method = if results.is_simulated() {
         concat!("The runs were simulated by chatctl ", env!("CARGO_PKG_VERSION"), ".").to_owned()
     } else {
         let cpu =
             results.runs.iter().flat_map(Run::totals).map(|totals| totals.clients_cpu).fold(0.0, f64::max);
         format!(
-            "Each arm had the same clients, one arm after the other. They used up to {cpu:.1} of {} cores.",
+            "The arms ran one after another under the same client load. The load generator used up to {cpu:.1} of {} CPU cores.",
             results.cores
         )
     };
-    format!("{how} {begin}{}{} {table}{emulated}", visits.unwrap_or_default(), start.unwrap_or_default())
+    format!(
+        "{method} {initial_state}{}{} {statistics}{emulation}",
+        sessions.unwrap_or_default(),
+        startup.unwrap_or_default()
+    )
 }
 
-/// Returns sentences with the details needed to cite or reproduce the runs: start time, software versions and
-/// host load.
+/// Returns paragraphs that describe the conditions of the runs: start time, software versions and host load.
+/// The list is empty for simulated runs.
 fn describe_environment(results: &Results) -> Vec<String> {
     let all = || results.runs.iter().filter_map(|run| run.conditions.as_ref());
     let Some(first) = all().next() else { return Vec::new() };
@@ -200,17 +211,18 @@ fn describe_environment(results: &Results) -> Vec<String> {
     let samples = || results.runs.iter().flat_map(Run::totals);
     let clients = samples().map(|sample| sample.clients).max().unwrap_or_default();
     let connected = samples().map(|sample| sample.connected).max().unwrap_or_default();
-    let most = |value: fn(&RunConditions) -> Option<f64>| {
-        let most = all().filter_map(value).reduce(f64::max);
-        most.map_or_else(|| "an unknown part".to_owned(), |percent| format!("up to {percent:.0}%"))
+    let format_max = |value: fn(&RunConditions) -> Option<f64>| {
+        let max = all().filter_map(value).reduce(f64::max);
+        max.map_or_else(|| "unknown".to_owned(), |percent| format!("up to {percent:.0}%"))
     };
     vec![
-        format!("Begun at {}, with {}.", first.started, programs.join(", ")),
+        format!("The experiment started at {}. Software versions: {}.", first.started, programs.join(", ")),
         format!(
-            "Up to {clients} clients wanted to chat, and up to {connected} were connected. Before a run, other work \
-             used {} of the CPU of the clients' host. Processes there waited for a CPU for {} of a run.",
-            most(|of| of.other_work_percent),
-            most(|of| of.cpu_pressure_percent)
+            "The load peaked at {clients} clients, and up to {connected} were connected. On the load generator's host, \
+             background CPU usage before a run was {}. CPU pressure (the share of a run in which processes waited for a \
+             CPU) was {}.",
+            format_max(|conditions| conditions.other_work_percent),
+            format_max(|conditions| conditions.cpu_pressure_percent)
         ),
     ]
 }
@@ -222,8 +234,8 @@ pub(crate) mod tests {
         *,
     };
 
-    /// Returns simulated results marked as real, in which the only node is overloaded after a quarter of the
-    /// run.
+    /// Returns test results for a single-node room that becomes overloaded after a quarter of the run. The
+    /// results are simulated, but marked as real.
     pub(crate) fn results(name: &str) -> Results {
         let load = "{start: 50, stages: [{duration: 10s, target: 50}, {duration: 0s, target: 300}, {duration: 30s, target: 300}]}";
         let results =
@@ -231,15 +243,19 @@ pub(crate) mod tests {
         Results { simulated_start_seconds: None, ..results }
     }
 
+    fn render(results: &Results) -> String {
+        html(results, &ParetoFront::from_results(results))
+    }
+
     #[test]
-    fn names_stay_text() {
-        let html = html(&results("<script>alert(1)</script> & \"x\""));
+    fn arm_names_are_html_escaped() {
+        let html = render(&results("<script>alert(1)</script> & \"x\""));
         assert!(!html.contains("<script>alert") && !html.contains("NaN"));
         assert!(html.contains("&lt;script&gt;alert(1)&lt;/script&gt; &amp; &quot;x&quot;"));
     }
 
     #[test]
-    fn a_report_names_its_conditions_and_warns_of_a_busy_host() {
+    fn report_lists_run_conditions_and_warns_of_a_busy_host() {
         let mut results = results("one");
         results.runs[0].conditions = Some(RunConditions {
             started: "2026-01-31T12:00:00Z".into(),
@@ -248,17 +264,17 @@ pub(crate) mod tests {
             cpu_pressure_percent: Some(95.0),
             were_kills_stops: false,
         });
-        let html = html(&results);
+        let html = render(&results);
         for fact in
-            ["2026-01-31", "chat-node 0.3.0 (optimised)", "Up to 300 clients", "up to 95%", "was busy"]
+            ["2026-01-31", "chat-node 0.3.0 (optimised)", "peaked at 300 clients", "up to 95%", "was busy"]
         {
             assert!(html.contains(fact), "{fact}");
         }
     }
 
     #[test]
-    fn each_figure_is_explained() {
-        let html = html(&results("one"));
+    fn report_defines_every_metric() {
+        let html = render(&results("one"));
         for column in COLUMNS.iter().filter(|column| !column.key.starts_with("slo.")) {
             assert!(html.contains(column.key), "{}", column.key);
         }

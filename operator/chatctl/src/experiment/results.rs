@@ -16,18 +16,19 @@ use super::{
 };
 
 pub(crate) const FILE: &str = "results.json";
-/// Length in seconds of the window at the end of a run that is checked for a collapse (persistently too few
-/// connected clients).
+/// Length of the period at the end of a run that is checked to detect a room that did not recover from
+/// overload, in seconds.
 const COLLAPSE_WINDOW_SECONDS: f64 = 10.0;
-/// Fraction of the clients that fit on the serving nodes that must be connected. Below it, a room counts as
-/// collapsed.
+/// Minimum fraction of clients that must be connected for a room to count as recovered. Clients beyond the
+/// capacity of the serving nodes are not counted.
 const MIN_CONNECTED_FRACTION: f64 = 0.9;
-/// Maximum number of samples stored per run. The summary is still computed from every second.
+/// Maximum number of samples stored per run in `results.json`. Summary metrics are computed before
+/// downsampling.
 const MAX_SAMPLES_PER_RUN: usize = 1_000;
 const TOTAL_SAMPLE_BUDGET: usize = 40_000;
 const MIN_SAMPLES_PER_RUN: usize = 20;
-/// Maximum number of rows (about 23 days) for which `samples.csv` has one row per second. Larger experiments
-/// are downsampled to `DOWNSAMPLED_ROWS`.
+/// Maximum number of rows in `samples.csv` at one row per second (about 23 days). Longer experiments are
+/// downsampled to `DOWNSAMPLED_ROWS` rows.
 const MAX_FULL_RESOLUTION_ROWS: usize = 2_000_000;
 const DOWNSAMPLED_ROWS: usize = 200_000;
 
@@ -40,10 +41,10 @@ pub(crate) struct Results {
     pub(crate) experiment: ChatExperimentSpec,
     #[serde(default = "default_begin")]
     pub(crate) begin: InitialState,
-    /// Default node startup time of the simulation, in seconds. `None` if the runs were real.
+    /// Default startup time of a simulated chat node, in seconds. `None` if the runs were not simulated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) simulated_start_seconds: Option<f64>,
-    /// Accuracy of the simulation compared with real runs, if it was validated with `--measured`.
+    /// Result of validating the simulation against real runs, or `None` if `--measured` was not used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) check: Option<SimulationCheck>,
     /// Number of CPU cores available to the process that ran the clients.
@@ -57,8 +58,8 @@ pub(crate) struct Results {
     pub(crate) runs: Vec<Run>,
 }
 
-/// Returns the default for a missing `begin` key. Versions that did not write the key always started rooms
-/// cold.
+/// Returns the initial state for result files that have no `begin` key. The chatctl versions that wrote such
+/// files always started rooms cold.
 fn default_begin() -> InitialState {
     InitialState::Cold
 }
@@ -93,7 +94,8 @@ pub(crate) struct Run {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) start_seconds: Option<Vec<f64>>,
     pub(crate) samples: Vec<Sample>,
-    /// This run's rows for `samples.csv`.
+    /// Samples of this run for `samples.csv`, which can have a higher resolution than `samples`. Empty if the
+    /// run was read from `results.json`.
     #[serde(skip)]
     pub(crate) rows: Vec<Totals>,
 }
@@ -104,15 +106,15 @@ pub(crate) struct ArmRuns<'a> {
     pub(crate) all: Vec<&'a Run>,
 }
 
-/// Returns the downsampling intervals, in seconds, that keep the result files of `runs` runs within their
-/// size limits.
-pub(crate) fn sampling_intervals(experiment: &Experiment, runs: usize) -> Intervals {
+/// Returns the intervals, in seconds, at which samples are stored so that the result files stay within their
+/// size limits. `run_count` is the total number of runs.
+pub(crate) fn sampling_intervals(experiment: &Experiment, run_count: usize) -> Intervals {
     let seconds = experiment.load.curve.duration().as_secs_f64().ceil() as usize;
-    let samples = (TOTAL_SAMPLE_BUDGET / runs).clamp(MIN_SAMPLES_PER_RUN, MAX_SAMPLES_PER_RUN);
-    let rows = if seconds * runs <= MAX_FULL_RESOLUTION_ROWS {
+    let samples = (TOTAL_SAMPLE_BUDGET / run_count).clamp(MIN_SAMPLES_PER_RUN, MAX_SAMPLES_PER_RUN);
+    let rows = if seconds * run_count <= MAX_FULL_RESOLUTION_ROWS {
         1
     } else {
-        (seconds * runs).div_ceil(DOWNSAMPLED_ROWS)
+        (seconds * run_count).div_ceil(DOWNSAMPLED_ROWS)
     };
     Intervals { samples: seconds.div_ceil(samples), rows }
 }
@@ -128,7 +130,7 @@ impl Results {
         let mut notes = [experiment.load.notes.clone(), advice::settings_warnings(experiment)].concat();
         if intervals.rows > 1 {
             notes.push(format!(
-                "The figures count every second; samples.csv has the worst of each {} s. Fewer runs have them all.",
+                "samples.csv is downsampled to the worst second of every {} s. The metrics still use every second. For full resolution, use fewer or shorter runs.",
                 intervals.rows
             ));
         }
@@ -149,8 +151,8 @@ impl Results {
     pub(crate) fn note_interruption(&mut self) {
         let (arms, runs) = (self.experiment.arms.len(), self.runs.len());
         let note = format!(
-            "Warning: the experiment was interrupted after {runs} runs, and only {} of its {arms} arms have one. All \
-             figures and choices are about these.",
+            "Warning: the experiment was interrupted after {runs} run(s), and only {} of its {arms} arms completed a run. \
+             The metrics and recommendations cover only those arms.",
             self.by_arm().len()
         );
         self.notes.insert(0, note);
@@ -159,14 +161,14 @@ impl Results {
     pub(crate) fn read(directory: &Path) -> Result<Self> {
         let file = directory.join(FILE);
         let text = fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
-        serde_json::from_str(&text).with_context(|| format!("{} has no valid results", file.display()))
+        serde_json::from_str(&text).with_context(|| format!("{} is not a valid results file", file.display()))
     }
 
     pub(crate) fn is_simulated(&self) -> bool {
         self.simulated_start_seconds.is_some()
     }
 
-    /// Groups the runs by arm, in manifest order. Arms without runs are omitted.
+    /// Groups the runs by experiment arm, in the order of the manifest. Arms without runs are omitted.
     pub(crate) fn by_arm(&self) -> Vec<ArmRuns<'_>> {
         let arms = self.experiment.arms.iter();
         arms.map(|arm| ArmRuns { arm, all: self.runs.iter().filter(|run| run.arm == arm.name).collect() })
@@ -174,7 +176,8 @@ impl Results {
             .collect()
     }
 
-    /// Describes lost messages, unreadable histories and failed arms, if there are any.
+    /// Returns an error message if messages were lost, a channel's history could not be read, or an arm
+    /// failed.
     pub(crate) fn failure(&self) -> Option<String> {
         let violations: usize = self.runs.iter().map(|run| run.violations.len()).sum();
         let unread: usize = self.runs.iter().map(|run| run.unread_channels).sum();
@@ -182,20 +185,21 @@ impl Results {
             (violations > 0).then(|| format!("{violations} messages were lost, duplicated or reordered"));
         let unread = (unread > 0).then(|| {
             format!(
-                "the history of {unread} channels cannot be read, so nobody knows whether they lost messages"
+                "the history of {unread} channels could not be read, so they were not checked for lost messages"
             )
         });
-        let failed = self.failed.first().map(|failed| format!("the arm {:?} failed", failed.arm));
+        let failed = self.failed.first().map(|failed| format!("arm {:?} failed", failed.arm));
         let all: Vec<String> = [violations, unread, failed].into_iter().flatten().collect();
         (!all.is_empty()).then(|| all.join("; "))
     }
 
-    /// Halves the resolution of each run's rows or samples, keeping the worse of each pair. Returns `false`
-    /// if no run had more than one sample left.
+    /// Halves the time resolution of each run, keeping the worse sample of each pair.
+    ///
+    /// Returns `false` if no run had more than one sample left.
     pub(crate) fn downsample(&mut self) -> bool {
-        let mut dropped = false;
+        let mut had_multiple_samples = false;
         for run in &mut self.runs {
-            dropped |= run.samples.len() > 1;
+            had_multiple_samples |= run.samples.len() > 1;
             if run.rows.len() > run.samples.len() {
                 run.rows = worse_of_each_pair(&run.rows, |row| row);
             } else {
@@ -203,7 +207,7 @@ impl Results {
                 run.rows = Vec::new();
             }
         }
-        dropped
+        had_multiple_samples
     }
 }
 
@@ -236,18 +240,21 @@ impl Run {
         self.samples.iter().map(|sample| &sample.totals)
     }
 
-    /// Returns the last sample if the room collapsed, meaning that throughout the final seconds of the run
-    /// far fewer clients were connected than its nodes had capacity for.
+    /// Returns the last sample if the room did not recover by the end of the run.
+    ///
+    /// A room has not recovered if, throughout the final seconds, far fewer clients were connected than its
+    /// nodes had capacity for.
     pub(crate) fn collapsed_sample(&self) -> Option<&Totals> {
         let (first, last) = (self.totals().next()?, self.totals().next_back()?);
-        let end =
+        let final_samples =
             self.totals().rev().take_while(|totals| totals.seconds > last.seconds - COLLAPSE_WINDOW_SECONDS);
         // A single sample may be the one bad second of a long interval.
-        let is_long = last.seconds - first.seconds > COLLAPSE_WINDOW_SECONDS && end.clone().count() > 1;
+        let has_enough_samples =
+            last.seconds - first.seconds > COLLAPSE_WINDOW_SECONDS && final_samples.clone().count() > 1;
         let is_collapsed = |totals: &Totals| {
-            let places = totals.clients.min(self.capacity.saturating_mul(totals.serving));
-            f64::from(totals.connected) < MIN_CONNECTED_FRACTION * f64::from(places)
+            let connectable = totals.clients.min(self.capacity.saturating_mul(totals.serving));
+            f64::from(totals.connected) < MIN_CONNECTED_FRACTION * f64::from(connectable)
         };
-        (is_long && end.into_iter().all(is_collapsed)).then_some(last)
+        (has_enough_samples && final_samples.into_iter().all(is_collapsed)).then_some(last)
     }
 }

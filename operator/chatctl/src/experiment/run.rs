@@ -19,19 +19,23 @@ use super::{
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between progress messages, in seconds.
 const PROGRESS_INTERVAL_SECONDS: usize = 5;
-/// Time without a new connection after which a warm start stops waiting for its initial clients.
+/// Maximum time to wait for another client to connect while the initial clients of a run are connecting.
 const INITIAL_CONNECT_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) async fn run(trial: &Trial<'_>, intervals: Intervals, place: &impl Environment) -> Result<Run> {
+pub(crate) async fn run(
+    trial: &Trial<'_>,
+    intervals: Intervals,
+    environment: &impl Environment,
+) -> Result<Run> {
     let Trial { experiment, arm, repeat, demand, .. } = *trial;
-    let mut room = place.start_room(trial).await?;
+    let mut room = environment.start_room(trial).await?;
     let mut population = Population::new(room.endpoints(), &experiment.load, trial.seed());
     if experiment.begin() == InitialState::Warm {
         connect_initial_clients(&mut population, demand.initial_clients).await;
     }
-    room.start_autoscaler(async |text| place.report_progress(text).await).await?;
+    room.start_autoscaler(async |text| environment.report_progress(text).await).await?;
 
-    let watch = HostMonitor::start(room.software_versions().await).await;
+    let host_monitor = HostMonitor::start(room.software_versions().await).await;
     let mut were_kills_stops = false;
     let mut faults = experiment.faults.iter().peekable();
     let mut recorder = trial.recorder(intervals);
@@ -39,13 +43,16 @@ pub(crate) async fn run(trial: &Trial<'_>, intervals: Intervals, place: &impl En
     population.collect_metrics(start);
     let mut ticks = interval_at((start + TICK_INTERVAL).into(), TICK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    let (mut last, mut done) = (start, 0);
-    while done < demand.seconds.len() {
+    let (mut last_sample_at, mut applied_seconds) = (start, 0);
+    while applied_seconds < demand.seconds.len() {
         // A busy host may have missed some seconds.
-        let due = (start.elapsed().as_secs() as usize + 1).clamp(done + 1, demand.seconds.len());
-        demand.seconds[done..due].iter().for_each(|crowd| population.apply_demand(*crowd));
-        done = due;
-        while let Some((_, fault)) = faults.next_if(|(at, _)| (at.as_secs() as usize) < done) {
+        let due_seconds =
+            (start.elapsed().as_secs() as usize + 1).clamp(applied_seconds + 1, demand.seconds.len());
+        for sample in &demand.seconds[applied_seconds..due_seconds] {
+            population.apply_demand(*sample);
+        }
+        applied_seconds = due_seconds;
+        while let Some((_, fault)) = faults.next_if(|(at, _)| (at.as_secs() as usize) < applied_seconds) {
             match fault {
                 Fault::ReconnectPercent(percent) => population.reconnect(*percent),
                 Fault::KillNodes(nodes) => were_kills_stops |= !room.kill(*nodes).await?,
@@ -54,15 +61,17 @@ pub(crate) async fn run(trial: &Trial<'_>, intervals: Intervals, place: &impl En
         ticks.tick().await;
         room.observe().await?;
         let nodes = room.nodes();
-        let totals = population.collect_metrics(last).totals(start.elapsed(), &nodes);
-        last = Instant::now();
-        if done % PROGRESS_INTERVAL_SECONDS == 1 {
-            place.report_progress(&format!("{}, repeat {repeat}: {}", arm.name, describe(&totals))).await;
+        let totals = population.collect_metrics(last_sample_at).totals(start.elapsed(), &nodes);
+        last_sample_at = Instant::now();
+        if applied_seconds % PROGRESS_INTERVAL_SECONDS == 1 {
+            environment
+                .report_progress(&format!("{}, repeat {repeat}: {}", arm.name, describe(&totals)))
+                .await;
         }
         recorder.record(totals, &nodes, room.replicas());
         room.scale(start.elapsed()).await?;
     }
-    let conditions = Some(watch.finish(were_kills_stops));
+    let conditions = Some(host_monitor.finish(were_kills_stops));
     let DeliveryReport { reconnects, violations, unread_channels } = population.check().await?;
     room.shut_down().await?;
     let mut recording = recorder.finish(reconnects as u64);
@@ -72,17 +81,20 @@ pub(crate) async fn run(trial: &Trial<'_>, intervals: Intervals, place: &impl En
 
 async fn connect_initial_clients(population: &mut Population, clients: u32) {
     population.resize(clients);
-    let (mut most, mut since) = (0, Instant::now());
-    while most < clients && since.elapsed() < INITIAL_CONNECT_IDLE_TIMEOUT {
+    let (mut max_connected, mut last_progress_at) = (0, Instant::now());
+    while max_connected < clients && last_progress_at.elapsed() < INITIAL_CONNECT_IDLE_TIMEOUT {
         sleep(Duration::from_millis(200)).await;
         let connected = population.collect_metrics(Instant::now()).connected;
-        if connected > most {
-            (most, since) = (connected, Instant::now());
+        if connected > max_connected {
+            max_connected = connected;
+            last_progress_at = Instant::now();
         }
     }
 }
 
 fn describe(totals: &Totals) -> String {
     let Totals { seconds, connected, clients, serving, running, .. } = totals;
-    format!("{seconds:.0} s: {connected} of {clients} clients connected, {serving} of {running} nodes serve")
+    format!(
+        "{seconds:.0} s: {connected} of {clients} clients connected, {serving} of {running} nodes serving"
+    )
 }

@@ -20,10 +20,11 @@ use super::{
     policy_process::{PolicyFailed, PolicyProcess},
 };
 
-/// Node startup time assumed when none is configured or measured. It corresponds to starting a local process.
+/// Default startup time of a chat node, used if none is configured or measured. It is typical of a local
+/// process.
 pub(crate) const DEFAULT_START_TIME: StartTime = StartTime::constant(Duration::from_secs(2));
 
-/// The inputs for one run of an experiment arm.
+/// The inputs for one run of an experiment: the configuration under test, the load and the node startup time.
 #[derive(Clone, Copy)]
 pub(crate) struct Trial<'a> {
     pub(crate) experiment: &'a Experiment,
@@ -33,6 +34,7 @@ pub(crate) struct Trial<'a> {
     pub(crate) start_time: StartTime,
 }
 
+/// The autoscaler that chatctl runs during an experiment, together with its state.
 pub(crate) enum Scaling {
     /// No scaling by chatctl: the room has a fixed size, or an in-cluster autoscaler controls it.
     None,
@@ -60,8 +62,9 @@ impl Trial<'_> {
 
     pub(crate) fn evaluation_criteria(&self) -> MetricsConfig {
         let slo = self.experiment.spec.slo.as_ref();
-        let lead_of = |arm: &Arm| if let Scaler::Hindsight { lead } = arm.scaler { Some(lead) } else { None };
-        let lead = self.experiment.arms.iter().find_map(lead_of).flatten();
+        let hindsight_lead =
+            |arm: &Arm| if let Scaler::Hindsight { lead } = arm.scaler { Some(lead) } else { None };
+        let lead = self.experiment.arms.iter().find_map(hindsight_lead).flatten();
         MetricsConfig {
             capacity: self.arm.capacity,
             has_slo: slo.is_some(),
@@ -70,7 +73,8 @@ impl Trial<'_> {
         }
     }
 
-    /// Returns the initial number of chat nodes. A user-defined policy may raise it in `start`.
+    /// Returns the number of chat nodes that the room starts with. A user-defined policy may still raise this
+    /// number.
     pub(crate) fn initial_replicas(&self) -> u32 {
         let Self { experiment, arm, demand, .. } = self;
         if experiment.begin() == InitialState::Cold {
@@ -95,13 +99,14 @@ impl Trial<'_> {
         chosen.max(clients.div_ceil(arm.capacity)).clamp(arm.min, arm.max)
     }
 
-    /// Creates the autoscaler and returns it with the initial node count. On a warm start, a user-defined
-    /// policy is queried and may raise that count.
-    pub(crate) fn start(&self) -> Result<(Scaling, u32), PolicyFailed> {
-        let (mut scaling, mut replicas) = (self.scaling()?, self.initial_replicas());
+    /// Creates the autoscaler for this run, and returns it together with the initial number of chat nodes.
+    ///
+    /// That number is `replicas`, unless the room starts under load and a user-defined policy asks for more.
+    pub(crate) fn start(&self, mut replicas: u32) -> Result<(Scaling, u32), PolicyFailed> {
+        let mut scaling = self.scaling()?;
         if let (Scaling::Program(program), InitialState::Warm) = (&mut scaling, self.experiment.begin()) {
-            let load = |at: u32| {
-                let share = self.demand.initial_clients.saturating_add(at) / replicas;
+            let load = |index: u32| {
+                let share = self.demand.initial_clients.saturating_add(index) / replicas;
                 Some(Load { connections: share.min(self.arm.capacity), ..Load::default() })
             };
             let room = Observation { replicas, nodes: (0..replicas).map(load).collect(), is_healthy: true };
@@ -124,7 +129,7 @@ impl Trial<'_> {
             Scaler::Hpa(hpa) => {
                 hpa.emulator_settings(arm.min, arm.max).map(Hpa::new).map_or(Scaling::None, Scaling::Hpa)
             }
-            Scaler::Program(written) => Scaling::Program(PolicyProcess::start(written, self)?),
+            Scaler::Program(policy) => Scaling::Program(PolicyProcess::start(policy, self)?),
             Scaler::Hindsight { lead } => Scaling::Hindsight(self.hindsight(*lead)),
         })
     }

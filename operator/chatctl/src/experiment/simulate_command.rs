@@ -34,8 +34,10 @@ pub(crate) struct SimulateOptions {
     /// Output directory for the results. It is created if it does not exist.
     #[arg(long, default_value = "simulation")]
     out: PathBuf,
-    /// Results directory of a real experiment in which rooms scaled. The simulation is validated against
-    /// these results, and uses their node startup time unless the manifest sets `nodeStart`.
+    /// Results directory of a real experiment, against which the simulation is validated.
+    ///
+    /// At least one room must have scaled in that experiment. Its measured node startup time is used unless
+    /// the manifest sets `nodeStart`.
     #[arg(long)]
     measured: Option<PathBuf>,
     /// Node startup time, such as 90s. Overrides `spec.nodeStart`. Pods start more slowly than local
@@ -60,15 +62,17 @@ pub(crate) async fn simulate(options: &SimulateOptions) -> Result<()> {
     if let Some(check) = &check {
         println!("{}\n{}\n", check.introduction(), table::format_table(&check.rows()));
         if let Some(failure) = check.failure().filter(|_| limits::ensure_fits_host(&experiment).is_err()) {
-            bail!("the simulation is too inexact for an experiment that no host can run: {failure}");
+            bail!(
+                "the simulation failed validation, and this experiment is too large to confirm with real runs on one host: {failure}"
+            );
         }
     }
     output::prepare_for_simulation(&options.out)?;
 
     let is_interrupted = Arc::new(AtomicBool::new(false));
-    let (mut interruptions, flag) = (ShutdownSignals::listen()?, is_interrupted.clone());
+    let (mut signals, flag) = (ShutdownSignals::listen()?, is_interrupted.clone());
     tokio::spawn(async move {
-        interruptions.next().await;
+        signals.next().await;
         flag.store(true, Ordering::Relaxed);
     });
     let measured =
@@ -89,14 +93,18 @@ pub(crate) async fn simulate(options: &SimulateOptions) -> Result<()> {
 
 fn accuracy_warning(experiment: &Experiment, check: Option<&SimulationCheck>) -> Option<String> {
     if let Some(check) = check {
-        return check.failure().map(|failure| format!("Warning: in the check against real runs, {failure}."));
+        return check.failure().map(|failure| {
+            format!("Warning: the simulation failed validation against real runs: {failure}.")
+        });
     }
     let start = match experiment.arms.iter().all(|arm| arm.start_time.is_some()) {
         true => String::new(),
         false => format!(
-            " Nodes start within {} s unless nodeStart says otherwise.",
+            " Nodes are assumed to start in {} s unless nodeStart is set.",
             DEFAULT_START_TIME.median.as_secs()
         ),
     };
-    Some(format!("This simulation was not checked against real runs: --measured does that.{start}"))
+    Some(format!(
+        "This simulation was not validated against real runs. Use --measured to validate it.{start}"
+    ))
 }

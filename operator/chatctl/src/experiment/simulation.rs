@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Mutex, OnceLock, PoisonError,
+        Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread,
@@ -11,6 +11,7 @@ use std::{
 
 use anstream::eprintln;
 use elasticity::{
+    demand::Demand,
     recorder::Intervals,
     simulation::{self, Scenario},
     start_time::StartTime,
@@ -25,11 +26,12 @@ use super::{
     thresholds,
 };
 
-/// Maximum number of simulated chat nodes, ten times the size of the largest room.
+/// Maximum number of simulated chat nodes. It is ten times the maximum size of a real room.
 const MAX_NODES: u32 = 100_000;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Room fields that the simulation ignores, because it does not model pods, CPU, the log or messages.
+/// Paths of the ChatRoom fields that the simulation ignores, because it does not model pods, CPU, storage or
+/// messages.
 const IGNORED_FIELDS: [&str; 7] = [
     "node.workers",
     "node.resources",
@@ -45,8 +47,24 @@ pub(crate) enum SimulationError {
     Failed(String),
 }
 
-/// Simulates all runs of the experiment. If `is_interrupted` is set, returns the runs completed so far.
-/// `start_time` is the node startup time for arms that do not set their own.
+/// The generated client load that all simulated runs of one repeat share.
+#[derive(Default)]
+struct SharedDemand {
+    repeat_index: usize,
+    demand: Arc<OnceLock<Demand>>,
+}
+
+/// The runs that the simulation threads have finished so far.
+struct Progress {
+    /// The index and the outcome of each finished run, in order of completion.
+    finished: Vec<(usize, Result<Run, FailedRun>)>,
+    last_reported_at: Instant,
+}
+
+/// Simulates all runs of the experiment in parallel.
+///
+/// `start_time` is the default startup time of a chat node. If `is_interrupted` becomes `true`, the simulation
+/// stops and returns the runs completed so far.
 pub(crate) fn simulate(
     experiment: &Experiment,
     start_time: StartTime,
@@ -60,30 +78,31 @@ pub(crate) fn simulate(
     results.notes.extend(model_limitations(experiment, repeats));
 
     // All arms of a repeat share one generated demand, which is freed when the last of them finishes.
-    let current = Mutex::new((0, std::sync::Arc::new(OnceLock::new())));
-    let next = AtomicUsize::new(0);
-    let done = Mutex::new((Vec::new(), Instant::now()));
+    let shared = Mutex::new(SharedDemand::default());
+    let next_index = AtomicUsize::new(0);
+    let progress = Mutex::new(Progress { finished: Vec::new(), last_reported_at: Instant::now() });
     let work = || {
         loop {
-            let (at, demand) = {
-                let mut current = current.lock().unwrap_or_else(PoisonError::into_inner);
-                let at = next.fetch_add(1, Ordering::Relaxed);
-                if current.0 != at / experiment.arms.len() {
-                    *current = (at / experiment.arms.len(), std::sync::Arc::default());
+            let (index, demand) = {
+                let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+                let index = next_index.fetch_add(1, Ordering::Relaxed);
+                let repeat_index = index / experiment.arms.len();
+                if shared.repeat_index != repeat_index {
+                    *shared = SharedDemand { repeat_index, demand: Arc::default() };
                 }
-                (at, current.1.clone())
+                (index, shared.demand.clone())
             };
-            if at >= count || is_interrupted.load(Ordering::Relaxed) {
+            if index >= count || is_interrupted.load(Ordering::Relaxed) {
                 return;
             }
-            let (arm, repeat) =
-                (&experiment.arms[at % experiment.arms.len()], (at / experiment.arms.len()) as u32 + 1);
+            let arm = &experiment.arms[index % experiment.arms.len()];
+            let repeat = (index / experiment.arms.len()) as u32 + 1;
             let demand = demand.get_or_init(|| experiment.load.demand(experiment.seed(repeat)));
             let trial =
                 Trial { experiment, arm, repeat, demand, start_time: arm.start_time.unwrap_or(start_time) };
-            let lock = || done.lock().unwrap_or_else(PoisonError::into_inner);
-            let has_failed = lock()
-                .0
+            let lock_progress = || progress.lock().unwrap_or_else(PoisonError::into_inner);
+            let has_failed = lock_progress()
+                .finished
                 .iter()
                 .any(|(_, run)| matches!(run, Err(FailedRun { arm: name, .. }) if *name == arm.name));
             if has_failed {
@@ -96,17 +115,21 @@ pub(crate) fn simulate(
                 }
                 Err(SimulationError::Interrupted) => return,
             };
-            let (runs, reported) = &mut *lock();
-            runs.push((at, run));
-            if reported.elapsed() >= PROGRESS_INTERVAL {
-                eprintln!("  {} of {count} runs", runs.len());
-                *reported = Instant::now();
+            let Progress { finished, last_reported_at } = &mut *lock_progress();
+            finished.push((index, run));
+            if last_reported_at.elapsed() >= PROGRESS_INTERVAL {
+                eprintln!("  {} of {count} runs finished", finished.len());
+                *last_reported_at = Instant::now();
             }
         }
     };
-    thread::scope(|scope| (0..results.cores.clamp(1, count)).for_each(|_| drop(scope.spawn(work))));
-    let (mut runs, _) = done.into_inner().unwrap_or_else(PoisonError::into_inner);
-    runs.sort_by_key(|(at, _)| *at);
+    thread::scope(|scope| {
+        for _ in 0..results.cores.clamp(1, count) {
+            scope.spawn(work);
+        }
+    });
+    let mut runs = progress.into_inner().unwrap_or_else(PoisonError::into_inner).finished;
+    runs.sort_by_key(|(index, _)| *index);
     for (_, run) in runs {
         match run {
             Ok(run) => results.runs.push(run),
@@ -123,19 +146,19 @@ pub(crate) fn simulate_run(
 ) -> Result<Run, SimulationError> {
     let Trial { experiment, arm, demand, start_time, .. } = *trial;
     let failed = |PolicyFailed(cause)| SimulationError::Failed(cause);
-    let bounded = |nodes: u32| match nodes {
+    let check_node_limit = |nodes: u32| match nodes {
         ..=MAX_NODES => Ok(nodes),
         _ => Err(SimulationError::Failed(format!(
-            "{nodes} nodes are more than the {MAX_NODES} that are simulated: raise maxConnections"
+            "the room would have {nodes} nodes, but at most {MAX_NODES} can be simulated: raise node.maxConnections"
         ))),
     };
-    bounded(trial.initial_replicas())?;
-    let (mut scaling, nodes) = trial.start().map_err(failed)?;
+    let initial_replicas = check_node_limit(trial.initial_replicas())?;
+    let (mut scaling, nodes) = trial.start(initial_replicas).map_err(failed)?;
     let scenario = Scenario {
         demand,
         faults: &experiment.faults,
         seed: trial.seed(),
-        nodes: bounded(nodes)?,
+        nodes: check_node_limit(nodes)?,
         capacity: arm.capacity,
         start_time,
         rebalance_rate: arm.room.node.rebalance_rate,
@@ -146,27 +169,27 @@ pub(crate) fn simulate_run(
         if is_interrupted.load(Ordering::Relaxed) {
             return Err(SimulationError::Interrupted);
         }
-        bounded(scaling.decide(observation, now).map_err(failed)?)
+        check_node_limit(scaling.decide(observation, now).map_err(failed)?)
     })?;
     Ok(Run::new(trial, recording))
 }
 
 /// Returns whether the experiment involves randomness, so that repeats can give different results.
 fn is_stochastic(experiment: &Experiment) -> bool {
-    let of_arm = |arm: &Arm| {
+    let is_arm_stochastic = |arm: &Arm| {
         arm.start_time.is_some_and(|start| start.p95 > start.median)
             || matches!(arm.scaler, Scaler::Program(_))
     };
-    experiment.load.mean_session_duration.is_some() || experiment.arms.iter().any(of_arm)
+    experiment.load.mean_session_duration.is_some() || experiment.arms.iter().any(is_arm_stochastic)
 }
 
-/// Returns notes that list the experiment's settings that the simulation ignores or only approximates.
+/// Returns notes for the user about settings that the simulation ignores or only approximates.
 fn model_limitations(experiment: &Experiment, repeats: u32) -> Vec<String> {
     let Experiment { spec, arms, .. } = experiment;
-    let written: Vec<String> = arms.iter().flat_map(Arm::field_paths).collect();
-    let is_written = |field: &&str| written.iter().any(|path| path.starts_with(field));
+    let configured_paths: Vec<String> = arms.iter().flat_map(Arm::field_paths).collect();
+    let is_configured = |field: &&str| configured_paths.iter().any(|path| path.starts_with(field));
     let mut ignored: Vec<String> =
-        IGNORED_FIELDS.into_iter().filter(is_written).map(|field| format!("room.{field}")).collect();
+        IGNORED_FIELDS.into_iter().filter(is_configured).map(|field| format!("room.{field}")).collect();
     if spec.slo.as_ref().is_some_and(|slo| slo.acknowledged_within_milliseconds.is_some()) {
         ignored.push("slo.acknowledgedWithinMilliseconds (only connections count for the SLO)".to_owned());
     }
@@ -178,15 +201,15 @@ fn model_limitations(experiment: &Experiment, repeats: u32) -> Vec<String> {
     }
     ignored.extend(thresholds::unsimulated_metrics(spec).map(|key| format!("the threshold for {key}")));
     let notes = [
-        (!ignored.is_empty()).then(|| format!("The simulation has no messages, CPU or pods, so it ignores {}.", ignored.join(", "))),
+        (!ignored.is_empty()).then(|| format!("The simulation does not model messages, CPU or pods, so it ignores {}.", ignored.join(", "))),
         arms.iter().any(Arm::is_stateful).then(|| {
-            "A simulated stateful room has its smallest size and ends its newest node first. Elections and the copying \
-             of shards are not simulated: give its arm a nodeStart that includes the copying."
+            "A simulated stateful room keeps its minimum size and removes its newest node first. Raft elections and shard \
+             transfers are not simulated, so include the transfer time in the arm's nodeStart."
                 .to_owned()
         }),
         (repeats < spec.repeats).then(|| {
             format!(
-                "Each arm ran once, not {} times: repeats differ only with load.visits or nodeStart.p95.",
+                "Each arm ran once, not {} times, because the simulation is deterministic unless load.visits or nodeStart.p95 is set.",
                 spec.repeats
             )
         }),

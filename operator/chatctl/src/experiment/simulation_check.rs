@@ -21,7 +21,7 @@ use super::{
     simulation::{SimulationError, simulate_run},
 };
 
-/// Maximum error of the simulated node count, in percent, at which the simulation is still trusted.
+/// Maximum mean error of the simulated node count, in percent, for the simulation to pass validation.
 pub(crate) const MAX_ERROR_PERCENT: f64 = 15.0;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -32,11 +32,11 @@ pub(crate) struct SimulationCheck {
     /// Median node startup time in the real runs, in seconds.
     pub(crate) start_seconds: f64,
     pub(crate) arms: Vec<CheckedArm>,
-    /// Names of the arms that were skipped because they cannot be simulated.
+    /// Names of the experiment arms that were excluded from the validation because they cannot be simulated.
     pub(crate) left_out: Vec<String>,
 }
 
-/// Comparison of an arm's real and simulated results, averaged over its runs.
+/// Comparison of the real and the simulated results of one experiment arm, averaged over its runs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct CheckedArm {
@@ -89,12 +89,15 @@ fn nodes_error(real: &Run, simulated: &Run) -> f64 {
 
 impl SimulationCheck {
     pub(crate) fn from_results(measured: &Results) -> Result<Self> {
-        ensure!(!measured.is_simulated() && !measured.runs.is_empty(), "it has no runs with real nodes");
+        ensure!(
+            !measured.is_simulated() && !measured.runs.is_empty(),
+            "the results contain no real runs: use the output directory of `chatctl experiment run`"
+        );
         let mut experiment = Experiment::from_spec(measured.name.clone(), measured.experiment.clone())?;
         experiment.spec.begin = Some(measured.begin);
         let start_seconds = median_start(measured.runs.iter().filter(|run| has_scaled(run))).context(
-            "no room grew in it, so it says nothing about the simulation: run an experiment with an autoscaler and a load \
-             that rises",
+            "no room scaled up in these results, so they cannot validate the simulation: run an experiment with an \
+             autoscaler and a rising load",
         )?;
         let (mut arms, mut left_out, mut has_checked_scaling) = (Vec::new(), Vec::new(), false);
         for arm in &experiment.arms {
@@ -135,19 +138,20 @@ impl SimulationCheck {
         }
         ensure!(
             has_checked_scaling,
-            "the simulation has to predict a run that scaled from the start times of other runs, and there is no such \
-             pair: run the experiment with `repeats: 2`, and with a built-in autoscaler or an HPA on connections"
+            "validation needs a run that scaled, and another run from which to take the node startup time: run the \
+             experiment with `repeats: 2`, and with the built-in autoscaler or an HPA that scales on connections"
         );
         Ok(Self { experiment: measured.name.clone(), start_seconds, arms, left_out })
     }
 
-    /// Returns an error message for the worst-predicted arm if its error exceeds `MAX_ERROR_PERCENT`.
+    /// Returns an error message if the simulated node count of any arm deviates by more than
+    /// `MAX_ERROR_PERCENT`.
     pub(crate) fn failure(&self) -> Option<String> {
         let worst =
             self.arms.iter().max_by(|a, b| a.nodes_error_percent.total_cmp(&b.nodes_error_percent))?;
         (worst.nodes_error_percent > MAX_ERROR_PERCENT).then(|| {
             format!(
-                "the simulated number of nodes is off by {:.0}% in the arm {}, and at most {MAX_ERROR_PERCENT}% are allowed",
+                "the simulated node count has a mean error of {:.0}% in arm {:?}, and the limit is {MAX_ERROR_PERCENT}%",
                 worst.nodes_error_percent, worst.arm
             )
         })
@@ -156,11 +160,11 @@ impl SimulationCheck {
     pub(crate) fn introduction(&self) -> String {
         let left_out = match &self.left_out[..] {
             [] => String::new(),
-            arms => format!(" It cannot follow {}.", arms.join(", ")),
+            arms => format!(" These arms cannot be simulated and were skipped: {}.", arms.join(", ")),
         };
         format!(
-            "In the real runs of {}, nodes needed {:.1} s to start. The simulation predicts each run without its start \
-             times.{left_out} Real → simulated (error), as means over the repeats:",
+            "In the real runs of {}, the median node startup time was {:.1} s. Each run was simulated without using its own \
+             measured startup times.{left_out} The table shows real → simulated (error), averaged over the repeats:",
             self.experiment, self.start_seconds
         )
     }
@@ -172,7 +176,7 @@ impl SimulationCheck {
         };
         let mut rows = vec![
             row("", &|arm| arm.arm.clone()),
-            row("serving nodes, each second", &|arm| format!("off by {:.0}%", arm.nodes_error_percent)),
+            row("node count error", &|arm| format!("{:.0}%", arm.nodes_error_percent)),
         ];
         for column in COLUMNS {
             let cell = |arm: &CheckedArm| {

@@ -10,16 +10,27 @@ const MAX_ARMS: usize = 1_000;
 /// Separator between a sweep's name and the parameter values in a generated arm name.
 const PARAMETERS_SEPARATOR: &str = " (";
 
-/// One combination of a parameter sweep: the expanded JSON value, and the path and label of each chosen
-/// alternative.
+/// One combination of values in a parameter sweep.
 #[derive(Clone)]
 struct Variant {
+    /// The JSON value in which each swept list is replaced with one of its items.
     value: Value,
-    choices: Vec<(String, String)>,
+    choices: Vec<Choice>,
 }
 
-/// Extracts the sweep's name from a generated arm name, such as `HPA` from `HPA (connectionsPerNode 600)`.
-/// Returns `None` for other names.
+/// The value that was chosen for one swept field.
+#[derive(Clone)]
+struct Choice {
+    /// Dot-separated path of the field.
+    path: String,
+    /// Text that represents the value in the name of the generated arm.
+    label: String,
+}
+
+/// Extracts the name of the parameter sweep from the name of an arm that the sweep generated.
+///
+/// For example, returns `HPA` for `HPA (connectionsPerNode 600)`. Returns `None` if the name has no parameter
+/// suffix.
 pub(crate) fn sweep_name(arm: &str) -> Option<&str> {
     Some(arm.strip_suffix(')')?.rsplit_once(PARAMETERS_SEPARATOR)?.0)
 }
@@ -28,12 +39,12 @@ pub(super) fn expand(spec: &mut Value) -> Result<()> {
     // A missing or malformed `arms` field is reported during deserialization.
     let Some(arms) = spec.get_mut("arms").and_then(Value::as_array_mut) else { return Ok(()) };
     let schema = schema_of_an_arm();
-    for (at, arm) in std::mem::take(arms).into_iter().enumerate() {
-        let variants = variants(&arm, &schema, "").with_context(|| format!("spec.arms[{at}]"))?;
+    for (index, arm) in std::mem::take(arms).into_iter().enumerate() {
+        let variants = variants(&arm, &schema, "").with_context(|| format!("spec.arms[{index}]"))?;
         arms.extend(variants.into_iter().map(into_named_arm));
         ensure!(
             arms.len() <= MAX_ARMS,
-            "spec.arms: with all combinations there are more than {MAX_ARMS}: shorten the lists"
+            "spec.arms: the sweeps expand to more than {MAX_ARMS} arms: use fewer values"
         );
     }
     Ok(())
@@ -54,9 +65,13 @@ fn variants(value: &Value, schema: &Value, path: &str) -> Result<Vec<Variant>> {
         Value::Array(items) if schema["type"] != "array" || items.first().is_some_and(Value::is_array) => {
             alternatives(items, schema, path)
         }
-        Value::Array(items) => items.iter().enumerate().try_fold(plain(value.clone()), |all, (at, item)| {
-            cartesian_product(&all, &variants(item, &schema["items"], path)?, |value, item| value[at] = item)
-        }),
+        Value::Array(items) => {
+            items.iter().enumerate().try_fold(plain(value.clone()), |all, (index, item)| {
+                cartesian_product(&all, &variants(item, &schema["items"], path)?, |value, item| {
+                    value[index] = item
+                })
+            })
+        }
         Value::Object(fields) => fields.iter().try_fold(plain(value.clone()), |all, (key, field)| {
             let schema = schema["properties"].get(key).unwrap_or(&schema["additionalProperties"]);
             let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
@@ -75,16 +90,16 @@ fn alternatives(items: &[Value], schema: &Value, path: &str) -> Result<Vec<Varia
         other => Some(other.to_string()),
     };
     let mut all = Vec::new();
-    for (at, item) in items.iter().enumerate() {
-        let is_clear =
+    for (index, item) in items.iter().enumerate() {
+        let is_unique =
             |own: &String| items.iter().all(|other| other == item || label(other).as_ref() != Some(own));
-        let label = label(item).filter(is_clear).unwrap_or_else(|| format!("no. {}", at + 1));
+        let label = label(item).filter(is_unique).unwrap_or_else(|| format!("no. {}", index + 1));
         let inner = if item.is_array() && schema["type"] != "array" { &Value::Null } else { schema };
         for mut variant in variants(item, inner, path)? {
-            variant.choices.insert(0, (path.to_owned(), label.clone()));
+            variant.choices.insert(0, Choice { path: path.to_owned(), label: label.clone() });
             all.push(variant);
         }
-        ensure!(all.len() <= MAX_ARMS, "{path}: more than {MAX_ARMS} values: shorten the list");
+        ensure!(all.len() <= MAX_ARMS, "{path}: the sweep has more than {MAX_ARMS} values: shorten the list");
     }
     Ok(all)
 }
@@ -96,7 +111,7 @@ fn cartesian_product(
 ) -> Result<Vec<Variant>> {
     ensure!(
         wholes.len() * parts.len() <= MAX_ARMS,
-        "the lists have more than {MAX_ARMS} combinations: shorten them"
+        "the sweep has more than {MAX_ARMS} combinations: use fewer values"
     );
     let with = |whole: &Variant, part: &Variant| {
         let mut whole = whole.clone();
@@ -107,17 +122,20 @@ fn cartesian_product(
     Ok(wholes.iter().flat_map(|whole| parts.iter().map(|part| with(whole, part))).collect())
 }
 
-/// Returns the variant's arm with the chosen values appended to its name, such as `HPA (connectionsPerNode
-/// 600, scaleUp.tolerance 0.05)`.
+/// Converts a sweep variant into an experiment arm whose name lists the chosen values.
+///
+/// An example of such a name is `HPA (connectionsPerNode 600, scaleUp.tolerance 0.05)`.
 fn into_named_arm(Variant { mut value, choices }: Variant) -> Value {
-    let end = |path: &str, keys: usize| {
-        path.rmatch_indices('.').nth(keys - 1).map_or(path, |(at, _)| &path[at + 1..]).to_owned()
+    let suffix = |path: &str, keys: usize| {
+        path.rmatch_indices('.').nth(keys - 1).map_or(path, |(dot, _)| &path[dot + 1..]).to_owned()
     };
-    let setting = |(path, label): &(String, String)| {
-        let is_clear = |keys: &usize| {
-            choices.iter().all(|(other, _)| other == path || end(other, *keys) != end(path, *keys))
+    let setting = |Choice { path, label }: &Choice| {
+        let is_unique = |keys: &usize| {
+            choices
+                .iter()
+                .all(|other| other.path == *path || suffix(&other.path, *keys) != suffix(path, *keys))
         };
-        format!("{} {label}", end(path, (1..4).find(is_clear).unwrap_or(4)))
+        format!("{} {label}", suffix(path, (1..4).find(is_unique).unwrap_or(4)))
     };
     if let Some(Value::String(name)) = value.get_mut("name").filter(|_| !choices.is_empty()) {
         *name = format!(
@@ -164,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_the_resource_stay_lists() {
+    fn list_fields_are_not_treated_as_sweeps() {
         for arm in [
             "{name: a, room: {autoscaling: {schedule: [{days: [Mon, Tue]}, {days: [Wed]}]}}}",
             "{name: a, room: {podTemplate: {spec: {tolerations: [{key: a}, {key: b}]}}}}",
@@ -181,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_combinations_are_refused_before_they_are_made() {
+    fn too_many_combinations_are_rejected_before_expansion() {
         let list = format!("{:?}", Vec::from_iter(1..=900));
         let arm = format!(
             "{{name: a, hpa: {{minReplicas: {list}, maxReplicas: {list}, connectionsPerNode: {list}}}}}"

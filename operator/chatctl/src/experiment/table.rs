@@ -4,12 +4,14 @@ use anyhow::{Result, ensure};
 
 use super::{
     columns::{COST, Column, LOST_MESSAGES_HEADING, RECONNECTS, WAITING, format_lost_messages},
-    pareto::ParetoFront,
+    pareto::{ParetoFront, Recommendation},
     results::{ArmRuns, Results},
     warnings,
 };
 
-pub(crate) const DIFFERENCES: &str = "the mean over pairs of runs with the same seed, and its 95% interval (Student's t). * marks those without 0";
+/// Explains how to read a table of differences between experiment arms.
+pub(crate) const DIFFERENCES: &str = "Values are mean differences between runs with the same seed, with 95% confidence \
+    intervals (Student's t). * marks a significant difference, whose interval excludes 0.";
 
 fn columns(results: &Results) -> Vec<&'static Column> {
     Column::available(results).filter(|column| column.is_important).collect()
@@ -30,8 +32,8 @@ fn row(first: &[&str], columns: &[&Column], results: &Results, runs: &ArmRuns<'_
         .collect()
 }
 
-/// Formats the terminal summary: metrics per arm, differences from the first arm, recommendations and
-/// warnings.
+/// Formats the results for the terminal: a table of metrics, differences from the baseline, recommendations
+/// and warnings. The baseline is the experiment's first arm.
 pub(crate) fn summary(results: &Results) -> String {
     let (front, columns) = (ParetoFront::from_results(results), columns(results));
     let shown = front.highlighted();
@@ -40,7 +42,7 @@ pub(crate) fn summary(results: &Results) -> String {
     let mut parts = vec![format_table(&rows)];
     if shown.len() < front.points.len() {
         parts[0] += &format!(
-            "\nThese are {} of {} arms. The report and summary.csv have all.",
+            "\nShowing {} of {} arms. The report and summary.csv list all arms.",
             shown.len(),
             front.points.len()
         );
@@ -55,9 +57,13 @@ pub(crate) fn summary(results: &Results) -> String {
                 columns.map(|column| column.format_difference(results, &base.runs, &point.runs));
             rows.push([format!("  {}", point.runs.arm.name)].into_iter().chain(differences).collect());
         }
-        parts.push(format!("Differences to {}: {DIFFERENCES}.\n{}", base.runs.arm.name, format_table(&rows)));
+        parts.push(format!(
+            "Differences from {}. {DIFFERENCES}\n{}",
+            base.runs.arm.name,
+            format_table(&rows)
+        ));
     }
-    for (sentence, yaml) in front.recommendations() {
+    for Recommendation { sentence, yaml } in front.recommendations() {
         parts
             .push(yaml.map_or_else(|| sentence.clone(), |yaml| format!("{sentence}\n\n{}", yaml.trim_end())));
     }
@@ -66,7 +72,8 @@ pub(crate) fn summary(results: &Results) -> String {
     parts.join("\n\n")
 }
 
-/// Formats a before/after table for the arms that both experiments share. Fails if they share none.
+/// Formats a table that compares the results of two experiments, matching arms by name. Fails if no arm name
+/// occurs in both.
 pub(crate) fn comparison(before: &Results, after: &Results) -> Result<String> {
     let columns = columns(after);
     let mut rows = vec![headings(&["arm", ""], &columns)];
@@ -83,7 +90,7 @@ pub(crate) fn comparison(before: &Results, after: &Results) -> Result<String> {
         |all: &[ArmRuns<'_>]| all.first().map_or("none".to_owned(), |runs| format!("{:?}", runs.arm.name));
     ensure!(
         rows.len() > 1,
-        "the two have no arm of the same name, so there is nothing to compare: their first arms are {} and {}",
+        "nothing to compare: the two experiments have no arm name in common (their first arms are {} and {})",
         example(&earlier),
         example(&later)
     );
@@ -104,16 +111,16 @@ fn comparability_warnings(before: &Results, after: &Results) -> Vec<String> {
     let differences = [
         (
             before.begin != after.begin,
-            format!("the rooms began {} before and {} after; `begin` sets that", begin(before), begin(after)),
+            format!("the initial state (`begin`) differs: rooms started {} before and {} after", begin(before), begin(after)),
         ),
-        (is_mixed, "one was simulated, and the other one real".to_owned()),
-        (!is_mixed && starts[0] != starts[1], "the nodes had different start times".to_owned()),
+        (is_mixed, "one experiment was simulated, and the other used real nodes".to_owned()),
+        (!is_mixed && starts[0] != starts[1], "the node startup times differ".to_owned()),
         (one.load != other.load, "the loads differ".to_owned()),
         (one.faults != other.faults, "the faults differ".to_owned()),
         (
             is_legacy_format(before) != is_legacy_format(after)
                 && one.faults.iter().any(|fault| fault.reconnect_percent.is_some()),
-            "only the newer version counts the reconnects of a fault".to_owned(),
+            "the results come from different chatctl versions, and only the newer version counts reconnects caused by faults".to_owned(),
         ),
         (one.seed != other.seed, "the seeds differ".to_owned()),
     ];
@@ -157,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn comparison_has_the_arms_of_both() {
+    fn comparison_shows_arms_before_and_after() {
         let (mut before, mut after) = (results("one"), results("one"));
         (before.runs[0].summary.p99_ms, after.runs[0].summary.p99_ms) = (77.0, 2.0);
         let text = comparison(&before, &after).unwrap();
@@ -168,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_collapse_is_no_lost_message() {
+    fn an_unrecovered_room_is_not_reported_as_message_loss() {
         let mut results = results("one");
         assert!(!summary(&results).contains("at the end"), "clients wait because the node is full");
         results.runs[0].samples.iter_mut().skip(15).for_each(|sample| sample.totals.connected = 7);
@@ -179,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn needed_nodes_are_unknown_if_enough_of_them_were_too_slow() {
+    fn provisioning_metrics_are_omitted_if_node_capacity_is_overstated() {
         let mut results = results("one");
         assert!(first_arm(&results).contains("75"), "{}", summary(&results));
         let slo = SloSummary { missed_with_enough_nodes_percent: 30.0, ..SloSummary::default() };

@@ -16,8 +16,8 @@ pub(crate) struct ThresholdsViolated(String);
 /// Maximum number of threshold violations listed in the error message.
 const MAX_LISTED_VIOLATIONS: usize = 10;
 
-fn find_column(figure: &str) -> Option<&'static Column> {
-    COLUMNS.into_iter().find(|column| column.key == figure || column.key.strip_prefix("slo.") == Some(figure))
+fn find_column(key: &str) -> Option<&'static Column> {
+    COLUMNS.into_iter().find(|column| column.key == key || column.key.strip_prefix("slo.") == Some(key))
 }
 
 fn applies(threshold: &Threshold, arm: &str) -> bool {
@@ -26,28 +26,31 @@ fn applies(threshold: &Threshold, arm: &str) -> bool {
 }
 
 pub(super) fn validate(spec: &ChatExperimentSpec) -> Result<()> {
-    for (at, threshold) in spec.thresholds.iter().enumerate() {
+    for (index, threshold) in spec.thresholds.iter().enumerate() {
         let Threshold { arm, figure, versus, max, min } = threshold;
-        let place = format!("spec.thresholds[{at}]");
+        let path = format!("spec.thresholds[{index}]");
         let column = find_column(figure).with_context(|| {
-            format!("{place}.figure: {figure:?} is none of {}", COLUMNS.map(|column| column.key).join(", "))
+            format!(
+                "{path}.figure: unknown metric {figure:?}; expected one of {}",
+                COLUMNS.map(|column| column.key).join(", ")
+            )
         })?;
-        ensure!(spec.slo.is_some() || !column.key.starts_with("slo."), "{place}: {figure} needs spec.slo");
-        ensure!(max.is_some() || min.is_some(), "{place}: set max, min or both");
+        ensure!(spec.slo.is_some() || !column.key.starts_with("slo."), "{path}: {figure} requires spec.slo");
+        ensure!(max.is_some() || min.is_some(), "{path}: set max, min or both");
         let example = spec.arms.first().map_or("", |arm| &arm.name);
         ensure!(
             spec.arms.iter().any(|arm| applies(threshold, &arm.name)),
-            "{place}.arm: the experiment has no arm {:?}; its first one is {example:?}",
+            "{path}.arm: the experiment has no arm {:?}; its first arm is {example:?}",
             arm.as_deref().unwrap_or_default()
         );
         if let Some(versus) = versus {
             ensure!(
                 spec.arms.iter().any(|arm| arm.name == *versus),
-                "{place}.versus: the experiment has no arm {versus:?}; its first one is {example:?}"
+                "{path}.versus: the experiment has no arm {versus:?}; its first arm is {example:?}"
             );
             ensure!(
                 spec.repeats > 1,
-                "{place}.versus: the interval of a difference needs `repeats: 2` or more"
+                "{path}.versus: comparing two arms requires `repeats: 2` or more, to compute a confidence interval"
             );
         }
     }
@@ -60,28 +63,43 @@ pub(super) fn unsimulated_metrics(spec: &ChatExperimentSpec) -> impl Iterator<It
     columns.filter(|column| !column.is_simulated()).map(|column| column.key)
 }
 
-/// Returns the lower bound, upper bound and display text of a metric, or `None` if it is unknown. With
-/// `versus`, the bounds are those of the difference from that arm. Otherwise both are the median.
+/// The range of a measured value that is compared with a threshold.
+struct MetricBounds {
+    lower: f64,
+    upper: f64,
+    /// The value as it is shown in error messages.
+    text: String,
+}
+
+/// Returns the range of a metric over `runs`, or `None` if the metric is unknown.
+///
+/// Without `versus`, both bounds are the median. With `versus`, they are the confidence interval of the
+/// difference from the experiment arm of that name.
 fn metric_bounds(
     results: &Results,
     column: &Column,
     runs: &ArmRuns<'_>,
     versus: Option<&str>,
-) -> Option<(f64, f64, String)> {
+) -> Option<MetricBounds> {
     let median = column.median(results, runs)?;
-    let Some(versus) = versus else { return Some((median, median, column.format_value(median))) };
+    let Some(versus) = versus else {
+        return Some(MetricBounds { lower: median, upper: median, text: column.format_value(median) });
+    };
     let base = results.by_arm().into_iter().find(|base| base.arm.name == versus)?;
     if let Some(difference) = column.paired_difference(results, &base, runs) {
-        let text = format!("{} against {versus}", column.format_difference(results, &base, runs));
-        return Some((difference.lower, difference.upper, text));
+        let text = format!("{} relative to {versus}", column.format_difference(results, &base, runs));
+        return Some(MetricBounds { lower: difference.lower, upper: difference.upper, text });
     }
     // A deterministic simulation runs only once, and its difference is exact.
     let difference = median - column.median(results, &base).filter(|_| results.is_simulated())?;
-    Some((difference, difference, format!("{} against {versus}", column.format_signed(difference))))
+    let text = format!("{} relative to {versus}", column.format_signed(difference));
+    Some(MetricBounds { lower: difference, upper: difference, text })
 }
 
-/// Checks the results against the experiment's thresholds. An unknown value counts as a violation, but
-/// simulations skip the metrics that they do not model.
+/// Checks the results against the experiment's thresholds.
+///
+/// A metric without a value counts as a violation. For simulated results, metrics that the simulation does
+/// not model are skipped.
 pub(crate) fn check(results: &Results) -> Result<(), ThresholdsViolated> {
     let mut crossed = Vec::new();
     for runs in results.by_arm() {
@@ -90,14 +108,18 @@ pub(crate) fn check(results: &Results) -> Result<(), ThresholdsViolated> {
             let column = find_column(&threshold.figure)
                 .filter(|column| column.is_simulated() || !results.is_simulated());
             let Some(column) = column else { continue };
-            let range = metric_bounds(results, column, &runs, threshold.versus.as_deref());
-            let how = match (range, threshold.min, threshold.max) {
+            let bounds = metric_bounds(results, column, &runs, threshold.versus.as_deref());
+            let violation = match (bounds, threshold.min, threshold.max) {
                 (None, ..) => "unknown".to_owned(),
-                (Some((least, _, text)), _, Some(max)) if least > max => format!("{text}, above {max}"),
-                (Some((_, most, text)), Some(min), _) if most < min => format!("{text}, below {min}"),
+                (Some(bounds), _, Some(max)) if bounds.lower > max => {
+                    format!("{}, above the maximum of {max}", bounds.text)
+                }
+                (Some(bounds), Some(min), _) if bounds.upper < min => {
+                    format!("{}, below the minimum of {min}", bounds.text)
+                }
                 _ => continue,
             };
-            crossed.push(format!("{} of {arm} is {how}", column.key));
+            crossed.push(format!("{} of {arm} is {violation}", column.key));
         }
     }
     if crossed.len() > MAX_LISTED_VIOLATIONS {

@@ -15,8 +15,8 @@ pub(crate) fn run_warnings(results: &Results) -> Vec<String> {
         .filter_map(|run| Some((run, run.collapsed_sample()?)));
     let collapsed = collapsed.next().map(|(run, end)| {
         format!(
-            "The room of the arm {} did not recover: at the end, {} of {} clients were connected, although {} nodes had \
-             places for {}.",
+            "The room of arm {:?} did not recover: at the end, {} of {} clients were connected, although its {} serving \
+             nodes had capacity for {}.",
             run.arm,
             end.connected,
             end.clients,
@@ -24,18 +24,21 @@ pub(crate) fn run_warnings(results: &Results) -> Vec<String> {
             run.capacity.saturating_mul(end.serving)
         )
     });
-    let stops = results.runs.iter().find(|run| run.conditions.as_ref().is_some_and(|of| of.were_kills_stops));
-    let stops = stops.map(|run| {
+    let graceful_kills = results
+        .runs
+        .iter()
+        .find(|run| run.conditions.as_ref().is_some_and(|conditions| conditions.were_kills_stops));
+    let graceful_kills = graceful_kills.map(|run| {
         format!(
-            "The nodes of the arm {} were shut down gracefully, not killed: that needs chat-node 0.3.0.",
+            "In arm {:?}, nodes were shut down gracefully, not killed. The killNodes fault requires chat-node 0.3.0 or later.",
             run.arm
         )
     });
     let failed = results
         .failed
         .iter()
-        .map(|run| format!("The arm {} failed in repeat {}: {}", run.arm, run.repeat, run.cause));
-    let others = [collapsed, stops, busy_host_warning(results), missing_columns_warning(results)];
+        .map(|run| format!("Arm {:?} failed in repeat {}: {}", run.arm, run.repeat, run.cause));
+    let others = [collapsed, graceful_kills, busy_host_warning(results), missing_columns_warning(results)];
     failed.chain(others.into_iter().flatten()).collect()
 }
 
@@ -46,25 +49,25 @@ fn is_disturbed(run: &Run) -> bool {
 fn busy_host_warning(results: &Results) -> Option<String> {
     let run = results.runs.iter().find(|run| is_disturbed(run))?;
     Some(format!(
-        "The host of the clients was busy while the arm {} ran, so delays may be its own: repeat on a \
-         quiet or larger one.",
+        "The load generator's host was busy while arm {:?} ran, which may have inflated the measured latencies. Repeat the \
+         experiment on an idle or larger host.",
         run.arm
     ))
 }
 
-/// Returns a warning if the provisioning metrics were omitted because nodes missed the SLO within their
-/// configured capacity.
+/// Returns a warning if the configured capacity per node was too high to meet the SLO. The under- and
+/// over-provisioning metrics are omitted in that case.
 fn missing_columns_warning(results: &Results) -> Option<String> {
     let run = results.runs.iter().find(|run| is_capacity_overstated(run))?;
     // Do not suggest calibrating on a busy host, where it would measure the background load.
     let remedy = if is_disturbed(run) {
         ""
     } else {
-        " `chatctl experiment calibrate` finds how many clients a node can serve."
+        " Run `chatctl experiment calibrate` to measure how many clients a node can serve."
     };
     Some(format!(
-        "A node that accepts {} clients was too slow although there were enough nodes, so it is unknown how many the \
-         clients needed.{remedy}",
+        "The latency SLO was missed although there were enough nodes for a maxConnections of {}. The number of nodes that \
+         the load requires is therefore unknown, and the provisioning metrics are omitted.{remedy}",
         run.capacity
     ))
 }

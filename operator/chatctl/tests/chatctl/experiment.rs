@@ -19,7 +19,7 @@ fn simulate(directory: &Path, arms: &str) -> Command {
 }
 
 #[test]
-fn results_and_exit_code_need_no_reader() {
+fn closed_stdout_and_stderr_do_not_affect_results_or_exit_code() {
     let directory = tempfile::tempdir().unwrap();
     let closed = || std::io::pipe().unwrap().1;
     let mut command = simulate(directory.path(), "[{name: small, room: {replicas: 1}}]");
@@ -28,7 +28,7 @@ fn results_and_exit_code_need_no_reader() {
 }
 
 #[test]
-fn an_interrupted_report_says_so() {
+fn report_mentions_an_interruption() {
     let directory = tempfile::tempdir().unwrap();
     // The last arm sends SIGINT after the first arm has had time to finish.
     let script = "sleep 3; kill -INT $PPID; while read line; do sleep 1; echo 2; done";

@@ -16,16 +16,16 @@ const LEFT: f64 = 54.0;
 /// X coordinate of the plot area's right edge. The legend is drawn to the right of it.
 const RIGHT: f64 = WIDTH - 170.0;
 const BOTTOM: f64 = HEIGHT - 36.0;
-/// Values and labels of the grid lines on the logarithmic axis of waiting time, in percent. Smaller values
-/// are drawn on the lowest line.
+/// Value and label of each horizontal grid line. The y axis shows the waiting time in percent on a
+/// logarithmic scale, and smaller values are drawn on the lowest line.
 const GRID_LINES: [(f64, &str); 6] =
     [(0.001, "≤0.001%"), (0.01, "0.01%"), (0.1, "0.1%"), (1.0, "1%"), (10.0, "10%"), (100.0, "100%")];
 const MAX_LEGEND_ENTRIES: usize = 20;
 const MAX_LEGEND_CHARS: usize = 24;
 
 fn y(waiting: f64) -> f64 {
-    let (least, most) = (GRID_LINES[0].0, GRID_LINES[GRID_LINES.len() - 1].0);
-    BOTTOM - 8.0 - (BOTTOM - 8.0 - TOP) * (waiting.max(least) / least).ln() / (most / least).ln()
+    let (min, max) = (GRID_LINES[0].0, GRID_LINES[GRID_LINES.len() - 1].0);
+    BOTTOM - 8.0 - (BOTTOM - 8.0 - TOP) * (waiting.max(min) / min).ln() / (max / min).ln()
 }
 
 /// Returns a round tick interval that divides `range` into about five parts.
@@ -40,18 +40,21 @@ fn tick_interval(range: f64) -> f64 {
 
 pub(super) fn chart(front: &ParetoFront<'_>) -> String {
     let costs = || front.points.iter().map(|point| point.cost);
-    let (least, most) = (costs().fold(f64::INFINITY, f64::min), costs().fold(0.0, f64::max));
-    let margin = ((most - least) / 20.0).max(most / 200.0).max(0.1);
-    let (from, to) = ((least - margin).max(0.0), most + margin);
+    let (min, max) = (costs().fold(f64::INFINITY, f64::min), costs().fold(0.0, f64::max));
+    let margin = ((max - min) / 20.0).max(max / 200.0).max(0.1);
+    let (from, to) = ((min - margin).max(0.0), max + margin);
     let x = |cost: f64| LEFT + (RIGHT - LEFT) * (cost - from) / (to - from);
 
-    let title = "waiting against cost; the line joins the arms that no other one beats in both";
+    let title = "Client waiting time (log scale) against cost. The line is the Pareto front.";
     let mut text = format!("<text x=\"{LEFT}\" y=\"13\">{title}</text>");
     for (waiting, label) in GRID_LINES {
         let y = y(waiting);
-        let beside = format!("x=\"{}\" y=\"{:.1}\" text-anchor=\"end\"", LEFT - 4.0, y + 4.0);
-        write!(text, "<path d=\"M{LEFT} {y:.1}H{RIGHT}\" stroke=\"#e5e5e5\"/><text {beside}>{label}</text>")
-            .expect(INFALLIBLE_WRITE);
+        let position = format!("x=\"{}\" y=\"{:.1}\" text-anchor=\"end\"", LEFT - 4.0, y + 4.0);
+        write!(
+            text,
+            "<path d=\"M{LEFT} {y:.1}H{RIGHT}\" stroke=\"#e5e5e5\"/><text {position}>{label}</text>"
+        )
+        .expect(INFALLIBLE_WRITE);
     }
     let step = tick_interval(to - from);
     for cost in ((from / step).ceil() as u64..=(to / step) as u64).map(|count| count as f64 * step) {
@@ -83,14 +86,14 @@ pub(super) fn chart(front: &ParetoFront<'_>) -> String {
     )
     .expect(INFALLIBLE_WRITE);
 
-    let mut best: Vec<&Point<'_>> = front.points.iter().filter(|point| point.is_on_front).collect();
-    best.sort_by(|a, b| a.cost.total_cmp(&b.cost));
+    let mut optimal: Vec<&Point<'_>> = front.points.iter().filter(|point| point.is_on_front).collect();
+    optimal.sort_by(|a, b| a.cost.total_cmp(&b.cost));
     let corners: Vec<String> =
-        best.iter().map(|point| format!("{:.1},{:.1}", x(point.cost), y(point.waiting))).collect();
+        optimal.iter().map(|point| format!("{:.1},{:.1}", x(point.cost), y(point.waiting))).collect();
     write!(text, "<polyline points=\"{}\" fill=\"none\" stroke=\"#222\"/>", corners.join(" "))
         .expect(INFALLIBLE_WRITE);
-    for (at, (family, colour)) in front.families().into_iter().zip(COLOURS.iter().cycle()).enumerate() {
-        for point in front.points.iter().filter(|point| point.family == family) {
+    for (index, (group, colour)) in front.groups().into_iter().zip(COLOURS.iter().cycle()).enumerate() {
+        for point in front.points.iter().filter(|point| point.group == group) {
             let (radius, edge) = if point.is_on_front { (4.5, " stroke=\"#222\"") } else { (3.5, "") };
             write!(
                 text,
@@ -104,10 +107,10 @@ pub(super) fn chart(front: &ParetoFront<'_>) -> String {
             )
             .expect(INFALLIBLE_WRITE);
         }
-        if at < MAX_LEGEND_ENTRIES {
+        if index < MAX_LEGEND_ENTRIES {
             let (y, name) = (
-                TOP + 16.0 * at as f64,
-                escape_html(&family.chars().take(MAX_LEGEND_CHARS).collect::<String>()),
+                TOP + 16.0 * index as f64,
+                escape_html(&group.chars().take(MAX_LEGEND_CHARS).collect::<String>()),
             );
             let dot = format!("<circle cx=\"{}\" cy=\"{y}\" r=\"4\" fill=\"{colour}\"/>", RIGHT + 18.0);
             write!(text, "{dot}<text x=\"{}\" y=\"{}\">{name}</text>", RIGHT + 27.0, y + 4.0)

@@ -16,10 +16,11 @@ pub(crate) fn simulated(experiment: &Experiment) -> Results {
     simulate(experiment, DEFAULT_START_TIME, &AtomicBool::new(false))
 }
 
-/// Simulates an experiment whose nodes accept 100 clients each. `more` contains additional fields of the
-/// spec, as YAML.
-pub(crate) fn results(load: &str, arms: &str, more: &[&str]) -> Results {
-    let text = more.iter().fold(manifest(100, load, arms), |text, field| format!("{text}  {field}\n"));
+/// Simulates an experiment whose nodes accept 100 clients each. `extra_fields` contains additional fields of
+/// the spec, as YAML.
+pub(crate) fn results(load: &str, arms: &str, extra_fields: &[&str]) -> Results {
+    let text =
+        extra_fields.iter().fold(manifest(100, load, arms), |text, field| format!("{text}  {field}\n"));
     simulated(&parse(&text, Path::new(".")).unwrap())
 }
 
@@ -34,7 +35,7 @@ const HPA: &str = "{name: HPA, hpa: {maxReplicas: 20, connectionsPerNode: 80}}";
 const FIXED: &str = "{name: fixed, room: {replicas: 1}}";
 
 #[test]
-fn a_fixed_room_lets_clients_wait() {
+fn clients_wait_when_a_fixed_size_room_is_full() {
     let run = &results(STEP, &format!("[{FIXED}]"), &[]).runs[0];
     let last = run.totals().next_back().unwrap();
     assert_eq!((last.clients, last.connected, last.serving), (360, 100, 1));
@@ -42,7 +43,7 @@ fn a_fixed_room_lets_clients_wait() {
 }
 
 #[test]
-fn an_autoscaled_room_follows_after_the_start_of_its_nodes() {
+fn autoscaling_lags_by_the_node_startup_time() {
     let run = &results(STEP, &format!("[{BUILT_IN}]"), &["nodeStart: {median: 4s}"]).runs[0];
     let last = run.totals().next_back().unwrap();
     assert_eq!((last.connected, last.serving), (360, 5));
@@ -61,17 +62,17 @@ fn a_full_node_does_not_scale_up_a_room_with_spare_capacity() {
 }
 
 #[test]
-fn arms_begin_warm_unless_the_file_says_otherwise() {
+fn rooms_start_warm_by_default() {
     let arms = format!("[{BUILT_IN}, {HPA}, {{name: best, hindsight: {{}}}}]");
     let warm = results(STEADY, &arms, &["nodeStart: {median: 90s}"]);
     let cold = results(STEADY, &arms, &["nodeStart: {median: 90s}", "begin: cold"]);
     assert!(summaries(&warm).iter().all(|summary| summary.waiting_percent == 0.0));
     assert!(summaries(&cold).iter().all(|summary| summary.waiting_percent > 10.0));
-    assert!(table::comparison(&cold, &warm).unwrap().contains("began cold before and warm after"));
+    assert!(table::comparison(&cold, &warm).unwrap().contains("started cold before and warm after"));
 }
 
 #[test]
-fn nobody_waits_in_the_arm_that_knows_the_future() {
+fn hindsight_arm_has_no_waiting_and_ideal_cost() {
     let load = "{start: 80, stages: [{duration: 5m, target: 80}, {duration: 0s, target: 950}, {duration: 5m, target: 0}]}";
     let summary =
         summaries(&results(load, "[{name: best, hindsight: {}}]", &["nodeStart: {median: 90s}"]))[0];
@@ -91,7 +92,7 @@ fn each_option_is_applied_or_reported_as_ignored() {
 }
 
 #[test]
-fn all_arms_of_a_repeat_meet_the_same_clients() {
+fn all_arms_of_a_repeat_get_the_same_load() {
     let load = "{start: 300, stages: [{duration: 5m, target: 900}], visits: {stay: 1m}}";
     let run = || {
         results(load, &format!("[{BUILT_IN}, {HPA}]"), &["repeats: 3", "nodeStart: {median: 20s, p95: 1m}"])
@@ -101,11 +102,11 @@ fn all_arms_of_a_repeat_meet_the_same_clients() {
         results.runs.iter().map(|run| run.rows.iter().map(|row| row.clients).collect()).collect();
     assert!(clients[0] == clients[1] && clients[1] != clients[2] && clients[2] == clients[3]);
     assert_eq!(summaries(&results), summaries(&run()));
-    assert!(table::summary(&results).contains("Differences to built-in"));
+    assert!(table::summary(&results).contains("Differences from built-in"));
 }
 
 #[test]
-fn settings_that_mislead_get_a_warning() {
+fn misleading_settings_cause_a_warning() {
     let hpa = |target| format!("[{{name: a, hpa: {{maxReplicas: 20, connectionsPerNode: {target}}}}}]");
     assert_eq!(results(STEP, &hpa(90), &[]).notes, [""; 0]);
     assert!(results(STEP, &hpa(91), &[]).notes[0].contains("never grows"));
@@ -123,7 +124,7 @@ fn a_sweep_reports_the_cheapest_setting_that_meets_the_objective() {
 }
 
 #[test]
-fn thresholds_name_the_arms_that_cross_them() {
+fn threshold_errors_list_the_violating_arms() {
     let check = |threshold: &str| {
         let results =
             results(STEP, "[{name: a, room: {replicas: [3, 4]}}]", &[&format!("thresholds: [{threshold}]")]);
@@ -143,17 +144,17 @@ fn a_threshold_on_a_difference_requires_significance() {
     };
     for load in [STEP.to_owned(), STEP.replace("]}", "], visits: {stay: 1m}}")] {
         let error = check(&load, FIXED).unwrap_err();
-        assert!(error.contains("of fixed is +") && error.contains("against base"), "{error}");
+        assert!(error.contains("of fixed is +") && error.contains("relative to base"), "{error}");
         assert_eq!(check(&load, "{name: others, room: {replicas: [3, 4]}}"), Ok(()));
     }
 }
 
 #[test]
-fn ordinary_mistakes_get_their_remedy() {
+fn errors_for_common_mistakes_suggest_a_fix() {
     for (arm, remedy) in [
         (
             "hpa: {maxReplicas: 9, connectionPerNode: 80}",
-            "arms[0].hpa.connectionPerNode: there is no such field; there are behavior, conn",
+            "arms[0].hpa.connectionPerNode: there is no such field; the valid fields are behavior, conn",
         ),
         ("room: {replicas: 1, node: {worker: 2}}", "workers"),
         ("hpa: {maxReplicas: 9, connectionsPerNode: 80%}", "800 for 80%"),
@@ -179,7 +180,7 @@ fn with_policy(script: &str) -> Results {
 }
 
 #[test]
-fn a_policy_sees_the_room_and_sets_its_size() {
+fn a_policy_receives_observations_and_sets_the_replica_count() {
     let script = r#"while read line; do case "$line" in *'"refusing":1'*|*'"replicas":9'*) echo 50;; *) echo 1;; esac; done"#;
     let results = with_policy(script);
     let sizes: Vec<u32> = results.runs[0].totals().map(|totals| totals.running).collect();
@@ -187,7 +188,7 @@ fn a_policy_sees_the_room_and_sets_its_size() {
 }
 
 #[test]
-fn a_policy_chooses_the_first_size_of_a_warm_room() {
+fn a_policy_sets_the_initial_size_of_a_warm_room() {
     assert_eq!(with_policy("while read line; do echo 6; done").runs[0].rows[0].serving, 6);
 }
 
@@ -199,13 +200,13 @@ fn an_arm_that_failed_is_not_recommended() {
 }
 
 #[test]
-fn a_fixed_stateful_room_has_the_nodes_that_it_needs() {
+fn a_fixed_stateful_room_has_enough_nodes_for_its_fault_tolerance() {
     let arms = "[{name: a, room: {replicas: 1, mode: {stateful: {tolerate: {nodeFailures: 1}}}}}]";
     assert_eq!(results(STEP, arms, &[]).runs[0].rows[0].running, 3);
 }
 
 #[test]
-fn a_bad_policy_fails_its_arm_alone_and_says_why() {
+fn a_failing_policy_fails_only_its_arm_and_reports_the_cause() {
     for (script, cause) in [
         ("read line; echo 2; read line; echo no model >&2; exit 7", "no model"),
         ("read line; echo many; cat", "\"many\""),
@@ -234,7 +235,7 @@ fn measured(arms: &str) -> Results {
 }
 
 #[test]
-fn the_check_predicts_each_run_from_the_others() {
+fn validation_predicts_each_run_from_the_other_runs() {
     let mut measured = measured(&format!("[{BUILT_IN}, {HPA}]"));
     let check = SimulationCheck::from_results(&measured).unwrap();
     assert_eq!((check.start_seconds, check.arms.len(), check.failure()), (5.0, 2, None));
@@ -245,9 +246,9 @@ fn the_check_predicts_each_run_from_the_others() {
 }
 
 #[test]
-fn the_check_fails_where_there_is_nothing_to_check() {
+fn validation_fails_without_suitable_real_runs() {
     for (arms, cause) in [
-        (format!("[{FIXED}]"), "no room grew"),
+        (format!("[{FIXED}]"), "no room scaled up"),
         ("[{name: a, hindsight: {lead: [5s, 9s]}}]".to_owned(), "an HPA"),
         (format!("[{BUILT_IN}, {FIXED}]"), "repeats: 2"),
     ] {

@@ -4,7 +4,7 @@
   finding: "devcluster enforce-policies: the command was removed"
   reason: only devcluster itself ran it, on nodes that it restarts for every version; it was hidden in the help
 - sample: crd.yaml
-  finding: "v1alpha1 the document: new validation rule: !has(self.spec.mode.stateful) || !has(oldSelf.spec.mode.stateful) || self.spec.mode.stateful.storage.size == oldSelf.spec.mode.stateful.storage.size || !isQuantity(self.spec.mode.stateful.storage.size) || quantity(self.spec.mode.stateful.storage.size).compareTo(quantity(has(oldSelf.status) && has(oldSelf.status.volumeSize) ? oldSelf.status.volumeSize : oldSelf.spec.mode.stateful.storage.size)) >= 0 (storage.size cannot be smaller than the existing volumes (status.volumeSize): write a larger size)"
+  finding: "v1alpha1 the document: new validation rule: !has(self.spec.mode.stateful) || !has(oldSelf.spec.mode.stateful) || self.spec.mode.stateful.storage.size == oldSelf.spec.mode.stateful.storage.size || !isQuantity(self.spec.mode.stateful.storage.size) || quantity(self.spec.mode.stateful.storage.size).compareTo(quantity(has(oldSelf.status) && has(oldSelf.status.volumeSize) ? oldSelf.status.volumeSize : oldSelf.spec.mode.stateful.storage.size)) >= 0 (storage.size cannot be smaller than the existing volumes (status.volumeSize): set a larger size)"
   reason: "it refuses less than the earlier rule: it applies only while the size itself changes"
 - sample: crd.yaml
   finding: "v1alpha1 spec.mode: new validation rule: [has(self.stateful), has(self.stateless)].exists_one(present, present) (set exactly one of stateful and stateless, for example `stateful: {}`)"
@@ -13,16 +13,16 @@
   finding: "v1alpha1 spec.mode.stateless.store: new validation rule: [has(self.managed), has(self.valkey), has(self.postgres), has(self.jetstream)].exists_one(present, present) (set exactly one of managed, valkey, postgres and jetstream, for example `managed: {}`)"
   reason: it replaces an alternative of the schema (oneOf) that refused the same objects with an unclear message
 - sample: crd.yaml
-  finding: "v1alpha1 spec.mode.stateless.store: new validation rule: has(self.managed) == has(oldSelf.managed) && has(self.valkey) == has(oldSelf.valkey) && has(self.postgres) == has(oldSelf.postgres) (the kind of store cannot change, as the new store would not have this room's log: set store back, or create another ChatRoom)"
+  finding: "v1alpha1 spec.mode.stateless.store: new validation rule: has(self.managed) == has(oldSelf.managed) && has(self.valkey) == has(oldSelf.valkey) && has(self.postgres) == has(oldSelf.postgres) (the kind of store is immutable, because a new store would not contain this room's log: revert the change, or create a new ChatRoom)"
   reason: it refuses the same changes between the kinds of the release; the others are new
 - sample: crd.yaml
   finding: "v1alpha1 spec.mode.stateless.store.valkey.caFrom: new validation rule: [has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present) (set exactly one of secretKeyRef and configMapKeyRef)"
   reason: it replaces an alternative of the schema (oneOf) that refused the same objects with an unclear message
 - sample: crd.yaml
-  finding: "v1alpha1 spec.service: new validation rule: !has(self.externalTrafficPolicy) || self.type != 'ClusterIP' (externalTrafficPolicy needs the type LoadBalancer or NodePort: set type, or remove it)"
+  finding: "v1alpha1 spec.service: new validation rule: !has(self.externalTrafficPolicy) || self.type != 'ClusterIP' (externalTrafficPolicy requires type LoadBalancer or NodePort: change type, or remove the field)"
   reason: it speaks only of a field that the release did not have
 - sample: crd.yaml
-  finding: "v1alpha1 spec.service: new validation rule: self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)) (loadBalancerClass and loadBalancerSourceRanges need the type LoadBalancer: set type, or remove them)"
+  finding: "v1alpha1 spec.service: new validation rule: self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)) (loadBalancerClass and loadBalancerSourceRanges require type LoadBalancer: change type, or remove these fields)"
   reason: it speaks only of fields that the release did not have
 - sample: charts/chatroom/values.yaml
   finding: "mode.stateful.shards: 4 was removed"
@@ -84,8 +84,8 @@
   reason: the name was required, and could not be empty
 - sample: crd.yaml
   finding: >-
-    v1alpha1 spec.service: new validation rule: !has(self.nodePorts) || self.type != 'ClusterIP' (nodePorts needs the
-    type NodePort or LoadBalancer: set type, or remove it)
+    v1alpha1 spec.service: new validation rule: !has(self.nodePorts) || self.type != 'ClusterIP' (nodePorts requires
+    type NodePort or LoadBalancer: change type, or remove the field)
   reason: it concerns only a new field
 - sample: crd.yaml
   finding: 'v1alpha1 spec.node.resources.requests: default {"cpu":"50m","memory":"64Mi"} was removed'
@@ -107,49 +107,49 @@
 - {sample: configuration/stateless.yaml, finding: *registration, reason: *longer}
 - {sample: configuration/team.yaml, finding: *registration, reason: *longer}
 - sample: crd.yaml
-  finding: "v1alpha1 spec.chat.history.maxAge: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  finding: "v1alpha1 spec.chat.history.maxAge: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (must be a duration of whole numbers with units (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
   reason: &units the earlier rule, but it allows several units
 - sample: crd.yaml
-  finding: "v1alpha1 spec.listeners.ircs.stsDuration: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  finding: "v1alpha1 spec.listeners.ircs.stsDuration: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (must be a duration of whole numbers with units (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
   reason: *units
 - sample: crd.yaml
-  finding: "v1alpha1 spec.node.drainDeadline: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  finding: "v1alpha1 spec.node.drainDeadline: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (must be a duration of whole numbers with units (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
   reason: *units
 - sample: crd.yaml
-  finding: "v1alpha1 spec.node.resumeWindow: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  finding: "v1alpha1 spec.node.resumeWindow: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (must be a duration of whole numbers with units (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
   reason: *units
 - sample: crd.yaml
-  finding: "v1alpha1 spec.autoscaling.lookAhead: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  finding: "v1alpha1 spec.autoscaling.lookAhead: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (must be a duration of whole numbers with units (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
   reason: *units
 - sample: crd.yaml
-  finding: "v1alpha1 spec.autoscaling.scaleDownAfter: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  finding: "v1alpha1 spec.autoscaling.scaleDownAfter: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (must be a duration of whole numbers with units (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
   reason: *units
 - sample: crd.yaml
-  finding: "v1alpha1 spec.autoscaling.scaleUpAfter: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  finding: "v1alpha1 spec.autoscaling.scaleUpAfter: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (must be a duration of whole numbers with units (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
   reason: *units
 - sample: crd.yaml
-  finding: "v1alpha1 spec.mode.stateful.replaceAfter: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  finding: "v1alpha1 spec.mode.stateful.replaceAfter: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (must be a duration of whole numbers with units (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
   reason: *units
 - sample: experiment-crd.yaml
-  finding: "v1alpha1 spec.arms[].hpa.scaleDownStabilization: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  finding: "v1alpha1 spec.arms[].hpa.scaleDownStabilization: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (must be a duration of whole numbers with units (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
   reason: *units
 - sample: experiment-crd.yaml
-  finding: "v1alpha1 spec.faults[].at: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  finding: "v1alpha1 spec.faults[].at: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (must be a duration of whole numbers with units (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
   reason: *units
 - sample: experiment-crd.yaml
-  finding: "v1alpha1 spec.load.stages[].duration: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
+  finding: "v1alpha1 spec.load.stages[].duration: new validation rule: self.matches('^([0-9]{1,9}[smhd])+$') (must be a duration of whole numbers with units (s, m, h or d), such as 90s, 1m30s, 12h or 7d)"
   reason: *units
 - sample: crd.yaml
-  finding: "v1alpha1 spec.restore.backup: new validation rule: self.matches('^[-._a-zA-Z0-9]+[.]tar[.]gz([.]age)?$') (write the name of the file without its folder, such as 20261225T030000Z-5f3a9c1e.tar.gz, or omit it for the newest backup)"
+  finding: "v1alpha1 spec.restore.backup: new validation rule: self.matches('^[-._a-zA-Z0-9]+[.]tar[.]gz([.]age)?$') (must be a backup file name without a directory, such as 20261225T030000Z-5f3a9c1e.tar.gz; omit it to restore the latest backup)"
   reason: It replaces a rule that accepted the same names, but for those of encrypted backups.
 - sample: crd.yaml
-  finding: "v1alpha1 spec.autoscaling: new validation rule: has(self.objective) || has(self.connectionsPerNode) || has(self.deliveriesPerNode) || has(self.cpuPerNode) (set an objective, such as {waitingPercent: 0.1}, or the load that a node has on average: connectionsPerNode, deliveriesPerNode, cpuPerNode or several)"
+  finding: "v1alpha1 spec.autoscaling: new validation rule: has(self.objective) || has(self.connectionsPerNode) || has(self.deliveriesPerNode) || has(self.cpuPerNode) (set an objective, such as {waitingPercent: 0.1}, or at least one per-node target: connectionsPerNode, deliveriesPerNode or cpuPerNode)"
   reason: It replaces a rule that accepted the same, but for an objective without any target.
 - sample: experiment-crd.yaml
-  finding: "v1alpha1 spec.arms[]: new validation rule: !has(self.policy) (a cluster runs no program of an experiment: use `chatctl experiment run` or `simulate` for an arm with a policy)"
+  finding: "v1alpha1 spec.arms[]: new validation rule: !has(self.policy) (policy is not supported in a cluster, because it runs an external command: use `chatctl experiment run` or `chatctl experiment simulate`)"
   reason: &new-field It only refuses a field that the release did not have.
 - sample: experiment-crd.yaml
-  finding: "v1alpha1 spec.load: new validation rule: !has(self.file) (a cluster cannot read load.file: apply the output of `chatctl experiment manifest FILE`)"
+  finding: "v1alpha1 spec.load: new validation rule: !has(self.file) (load.file is not supported in a cluster: apply the output of `chatctl experiment manifest FILE`)"
   reason: *new-field
 - sample: experiment-crd.yaml
   finding: "v1alpha1 spec.load: new validation rule: has(self.file) || has(self.stages) != has(self.csv) (set exactly one of stages and csv)"

@@ -375,7 +375,7 @@ fn managed_accounts_secret_is_mounted_with_all_keys() {
         ),
         (
             json!({"accounts": {"secretName": "people", "operators": ["9lives"]}}),
-            "is not the name of an account",
+            "is not a valid account name",
         ),
     ] {
         let errors = room(&chat).unwrap_err();

@@ -121,7 +121,7 @@ fn lagging_dead_and_missing_voters_do_not_count() {
     assert!(fixture.cluster_view().redundancy_gap(&fixture.stateful, Some("m4")).is_none());
     fixture.edit_report(0, |cluster| cluster.members[3].alive = false);
     assert_eq!(fixture.tolerated_failures(), Some(0));
-    assert_eq!(fixture.redundancy_gap(), "the directory's leader receives no heartbeats from node lounge-3");
+    assert_eq!(fixture.redundancy_gap(), "the leader of the directory shard receives no heartbeats from node lounge-3");
     let mut fixture = Fixture::new(1, &["a", "b", "c"]);
     fixture.edit_report(0, |cluster| drop(cluster.groups[1].voters.pop()));
     assert_eq!(fixture.redundancy_gap(), "shard 1 has 2 of 3 voters");
@@ -142,7 +142,7 @@ fn leader_needs_a_majority_of_voters_in_its_term() {
     fixture.make_unreachable(2);
     assert_eq!(fixture.cluster_view().leader(1), None);
     assert_eq!(fixture.tolerated_failures(), None);
-    assert_eq!(fixture.redundancy_gap(), "shard 1 has no leader that a majority of its voters confirms");
+    assert_eq!(fixture.redundancy_gap(), "shard 1 has no leader confirmed by a majority of its voters");
 }
 
 #[test]

@@ -210,11 +210,11 @@ fn pod_problems_are_reported_with_a_remedy() {
     let cases = [
         (
             waiting("ImagePullBackOff", "manifest unknown"),
-            "pod a-0 cannot pull image nowhere/chat-node:2: set spec.node.image to one that exists (ImagePullBackOff: manifest unknown)",
+            "pod a-0 cannot pull image nowhere/chat-node:2: set spec.node.image to an existing image (ImagePullBackOff: manifest unknown)",
         ),
         (
             waiting("ImagePullBackOff", "401 Unauthorized"),
-            "pod a-0 cannot pull image nowhere/chat-node:2: its registry wants a login: name a Secret with one in \
+            "pod a-0 cannot pull image nowhere/chat-node:2: the registry requires authentication; add a pull Secret to \
              spec.podTemplate.spec.imagePullSecrets (ImagePullBackOff: 401 Unauthorized)",
         ),
         (

@@ -101,7 +101,7 @@ async fn while_off(
     (machine, lost): (usize, &Value),
     next_image: String,
 ) -> Result<String> {
-    room.wait_condition("Ready", "True", &[&format!("node{machine} is not answering")], WITHIN).await?;
+    room.wait_condition("Ready", "True", &[&format!("node{machine} is not responding")], WITHIN).await?;
     room.wait_rolled_out().await?;
     room.wait_value("/status/guarantees/tolerates/now", 1.into(), WITHIN).await?;
     group.wait_progress(WITHIN).await?;

@@ -211,7 +211,7 @@ async fn fill_and_free(world: &World) -> Result<String> {
     while let Some(flooded) = flooders.join_next().await {
         rejection = flooded??;
     }
-    room.wait_condition("Ready", "False", &["accepts no messages", "disk is full"], WITHIN).await?;
+    room.wait_condition("Ready", "False", &["is not accepting messages", "disk is full"], WITHIN).await?;
     let status = room.get().await?;
     let ready = condition(&status, "Ready").context("no Ready condition")?;
     ensure!(ready.reason == "ReadOnly", "the reason is {}, not ReadOnly", ready.reason);

@@ -109,10 +109,10 @@ pub(super) async fn plugin_operates_a_room(world: &mut World) -> Result<String> 
     )
     .await?;
     room.wait_rolled_out().await?;
-    desk.run("status typo --as edit", 1, &["no ChatRoom typo", "which has desk"]).await?;
-    desk.run("status desk --as stranger", 1, &["no permission"]).await?;
+    desk.run("status typo --as edit", 1, &["no ChatRoom typo", "available rooms: desk"]).await?;
+    desk.run("status desk --as stranger", 1, &["permission denied"]).await?;
     desk.run("status desk --token wrong", 1, &["credentials"]).await?;
-    desk.run("restart desk --as view", 1, &["no permission"]).await?;
+    desk.run("restart desk --as view", 1, &["permission denied"]).await?;
 
     let address = room.irc_addresses(&[]).await?;
     let mut group = ClientGroup::start(Endpoints::fixed(address.clone()), 2, 1).await?;
@@ -147,7 +147,7 @@ pub(super) async fn plugin_operates_a_room(world: &mut World) -> Result<String> 
     client.send("PRIVMSG #lounge :private-message").await?;
     client.message("private-message", WITHIN).await?;
     for (file, flags, expected) in
-        [("edit", " --as edit", "Left out: cannot find the operator"), ("admin", "", "became the leader")]
+        [("edit", " --as edit", "Not collected: cannot find the operator"), ("admin", "", "became the leader")]
     {
         desk.run(&format!("report desk --file {file}{flags}"), 0, &[]).await?;
         let path = desk.folder.path().join(file);

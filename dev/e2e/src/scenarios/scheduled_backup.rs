@@ -155,9 +155,9 @@ pub(super) async fn backups_that_do_not_start_are_reported(world: &mut World) ->
 
     room.kubectl(&["create", "quota", "no-jobs", "--hard=count/jobs.batch=0"]).await?;
     room.patch(json!({"backup": {"schedule": "0 3 30 2 *"}})).await?;
-    room.wait_condition("BackedUp", "False", &["never comes"], WITHIN).await?;
+    room.wait_condition("BackedUp", "False", &["matches no date"], WITHIN).await?;
     room.patch(json!({"backup": {"schedule": "* * * * *"}})).await?;
-    room.wait_condition("BackedUp", "False", &["creates no Job", "no-jobs"], WITHIN).await?;
+    room.wait_condition("BackedUp", "False", &["cannot create a Job", "no-jobs"], WITHIN).await?;
     world.cluster.delete_namespaces(&[NAMESPACE]).await?;
     Ok(String::new())
 }

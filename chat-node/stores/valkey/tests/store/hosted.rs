@@ -33,6 +33,6 @@ fn settings_that_a_hosted_store_hides_are_reported() {
     let (opened, _runtime) = open(hosted.options(1)).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(opened.store.durability(), Durability::Memory);
     let caveat = opened.store.durability_caveat().expect("a caveat");
-    assert!(caveat.contains("does not tell whether it keeps an append-only file"), "{caveat}");
-    assert!(caveat.contains("does not tell whether it evicts keys"), "{caveat}");
+    assert!(caveat.contains("does not report whether it keeps an append-only file"), "{caveat}");
+    assert!(caveat.contains("does not report whether it evicts keys"), "{caveat}");
 }

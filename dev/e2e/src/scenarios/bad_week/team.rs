@@ -67,7 +67,7 @@ impl<'a> Team<'a> {
         team.set_secret("backup-key", json!({"key": key.to_string().expose_secret()})).await?;
         team.set_password(PASSWORD).await?;
         room.deploy(&team.values).await?;
-        room.wait_condition("Restored", "False", &["began empty"], WITHIN).await?;
+        room.wait_condition("Restored", "False", &["started empty"], WITHIN).await?;
 
         let mut olga = team.signed_in().await?;
         for channel in QUIET_CHANNELS {

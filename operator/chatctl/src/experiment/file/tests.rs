@@ -81,7 +81,7 @@ fn errors_locate_the_mistake_in_the_file() {
         ("start: 10", "start: many", "spec.load.start: is \"many\", and must be a whole number"),
         ("start: 10", "start: -1", "spec.load.start: is -1, and must be a whole number"),
         ("start: 10", "start: 1.5", "spec.load.start: is 1.5, and must be a whole number"),
-        ("name: auto", "name: 5", "spec.arms[1].name: is 5, and must be a text"),
+        ("name: auto", "name: 5", "spec.arms[1].name: is 5, and must be a string"),
         (", target: 0}", "}", "spec.load.stages[2]: target is missing"),
         ("  arms", "  faults: {at: 2s}\n  arms", "spec.faults: is keys with values, and must be a list"),
         ("  arms", "  slo: 100\n  arms", "spec.slo: is 100, and must be keys with values"),

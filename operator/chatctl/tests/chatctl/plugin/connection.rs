@@ -88,17 +88,17 @@ async fn missing_room_crd_permission_and_cluster_are_told_apart() {
     let server = Server::start().await;
     server.run("status other").await.expect(1, &["no ChatRoom other in namespace team", "--namespace"]);
     server.set_list("chatrooms", &[room()]);
-    server.run("restart other").await.expect(1, &["which has lounge"]);
+    server.run("restart other").await.expect(1, &["available rooms: lounge"]);
     server.set_response("GET chatrooms", 404, "404 page not found");
-    server.run("backup other").await.expect(1, &["does not have the CRD"]);
+    server.run("backup other").await.expect(1, &["CRD is not installed"]);
     server.set_error(&format!("GET {ROOM}"), 403);
-    server.run("report lounge").await.expect(1, &["no permission", "ann"]);
+    server.run("report lounge").await.expect(1, &["permission denied", "ann"]);
     server.set_error(&format!("GET {ROOM}"), 401);
     server.run("status lounge").await.expect(1, &["log in again"]);
 
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let line = format!("status lounge --server http://{}", silent.local_addr().unwrap());
-    server.run(&format!("{line} --request-timeout 200ms")).await.expect(1, &["did not answer within 200ms"]);
+    server.run(&format!("{line} --request-timeout 200ms")).await.expect(1, &["did not respond within 200ms"]);
     let hang_up = async { drop([silent.accept().await, silent.accept().await]) };
     tokio::join!(server.run(&line), hang_up).0.expect(1, &["no connection to the cluster"]);
 }

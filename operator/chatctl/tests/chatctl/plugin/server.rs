@@ -215,7 +215,7 @@ pub(crate) fn room() -> Value {
             "lastBackup": {"name": "old.tar.gz", "takenAt": "2026-01-01T00:00:00Z", "bytes": 1536, "job": "old"},
             "conditions": [
                 condition("Ready", "True", "Serving", "clients can connect to lounge.team:6667 (irc)"),
-                condition("RolledOut", "True", "Complete", "all nodes serve with the current spec"),
+                condition("RolledOut", "True", "Complete", "all nodes are serving with the current spec"),
             ],
         },
     })

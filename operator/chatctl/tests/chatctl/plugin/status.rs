@@ -74,7 +74,7 @@ async fn stale_status_is_not_healthy() {
     edited["metadata"]["generation"] = 3.into();
     new["status"] = json!({"observedGeneration": -1});
     for (room, words) in
-        [(edited, "no operator has seen the current spec"), (new, "no operator has reported")]
+        [(edited, "no operator has observed the current spec"), (new, "no operator has reported")]
     {
         server.set(ROOM, &room);
         let ended = server.run("status lounge").await.expect(3, &["out of date", words]);
@@ -83,7 +83,7 @@ async fn stale_status_is_not_healthy() {
     }
     server.set(ROOM, &room());
     server.set_list("pods", &[]);
-    server.run("status lounge").await.expect(3, &["lounge-0 serves, but its pod is missing"]);
+    server.run("status lounge").await.expect(3, &["lounge-0 as serving, but its pod is missing"]);
 }
 
 #[tokio::test]

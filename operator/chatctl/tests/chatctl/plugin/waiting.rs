@@ -20,7 +20,7 @@ async fn with_cron_job() -> Server {
 #[tokio::test]
 async fn backup_reports_the_result_of_its_own_job() {
     let server = with_cron_job().await;
-    server.run("backup lounge --timeout 1s").await.expect(4, &["timed out after 1s", "goes on"]);
+    server.run("backup lounge --timeout 1s").await.expect(4, &["timed out after 1s", "is still active"]);
     let stored =
         json!({"stored": {"name": "new.tar.gz", "takenAt": "2026-01-02T00:00:00Z", "bytes": 3 << 20}});
     server.set_list("pods", &[exited_pod(0, &stored.to_string())]);
@@ -35,7 +35,7 @@ async fn backup_reports_the_result_of_its_own_job() {
     server
         .run("backup lounge")
         .await
-        .expect(1, &["no backup was taken: the bucket does not exist", "goes on"]);
+        .expect(1, &["no backup was taken: the bucket does not exist", "is still active"]);
     let failed = json!({"conditions": [{"type": "Failed", "status": "True"}]});
     server.set(JOB, &json!({"metadata": {"uid": "new-uid"}, "status": failed}));
     server.run("backup lounge").await.expect(1, &["no backup was taken", "the bucket does not exist"]);
